@@ -37,6 +37,7 @@ type cluster struct {
 	token         string // for commands
 	http          *http.Client
 	kafka         *kgo.Client
+	interpreter   *interpreter // of the latest run that has needed one
 
 	runs int // numbers the temporary objects
 }

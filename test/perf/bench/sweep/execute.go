@@ -42,10 +42,8 @@ func (c *cluster) dispatch(ctx context.Context, step, expected string) ([]byte, 
 		return c.command(ctx, rest)
 	case kind == "go":
 		return c.callGo(ctx, rest)
-	case kind == "node":
-		return c.callScript(ctx, "node", "call.js", rest)
-	case kind == "python":
-		return c.callScript(ctx, "python3", "call.py", rest)
+	case programs[kind] != nil && c.interpreter != nil:
+		return c.interpreter.call(rest)
 	case kind == "kafka":
 		return c.kafkaRequest(ctx, target, body)
 	case kind == "sqs":
@@ -98,10 +96,6 @@ func (c *cluster) command(ctx context.Context, line string) ([]byte, error) {
 	cmd.Dir = c.dir
 	cmd.Env = []string{"HOME=" + c.dir, "PATH=/usr/bin:/bin", "SKEIN_BROKER=" + c.url, "SKEIN_TOKEN=" + c.token}
 	cmd.Stdin = strings.NewReader(input)
-	return outputOf(cmd)
-}
-
-func outputOf(cmd *exec.Cmd) ([]byte, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	output, err := cmd.Output()

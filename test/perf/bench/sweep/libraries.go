@@ -1,9 +1,12 @@
 package main
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"os/exec"
 	"path/filepath"
@@ -24,6 +27,8 @@ import (
 //	work QUEUE TOPIC            starts a worker, and stops it after one job
 //	output QUEUE TOPIC OUTPUT   receives a job, and writes and commits its output
 var libraries = []string{"go", "node", "python"}
+
+var programs = map[string][]string{"node": {"node", "call.js"}, "python": {"python3", "call.py"}}
 
 const needle = `"needle"`
 
@@ -59,7 +64,7 @@ func (r row) library() string {
 
 // installLibraries installs the checkout's Python and TypeScript packages in dir, if a row needs one.
 func installLibraries(ctx context.Context, dir string, rows []row) error {
-	isInterpreted := func(r row) bool { return r.library() == "node" || r.library() == "python" }
+	isInterpreted := func(r row) bool { return programs[r.library()] != nil }
 	if !slices.ContainsFunc(rows, isInterpreted) {
 		return nil
 	}
@@ -76,12 +81,51 @@ func installLibraries(ctx context.Context, dir string, rows []row) error {
 	return nil
 }
 
-// callScript runs a program of the directory "calls", which is installed above the cluster's directory.
-func (c *cluster) callScript(ctx context.Context, interpreter, program, call string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, interpreter, strings.Fields(program+" "+call)...)
-	cmd.Dir = filepath.Dir(c.dir)
-	cmd.Env = append(cmd.Environ(), "PYTHONPATH=site", "SKEIN_BROKER="+c.url, "SKEIN_TOKEN="+c.token)
-	return outputOf(cmd)
+// An interpreter runs a program of the directory "calls". That prints a line when it is ready, reads one
+// call, and prints its CPU time.
+type interpreter struct {
+	cmd    *exec.Cmd
+	input  io.Writer
+	output *bufio.Reader
+	stderr bytes.Buffer
+}
+
+// startInterpreter returns when the program is ready. It is installed above the cluster's directory.
+func (c *cluster) startInterpreter(ctx context.Context, program []string) (*interpreter, error) {
+	i := &interpreter{cmd: exec.CommandContext(ctx, program[0], program[1:]...)}
+	i.cmd.Dir = filepath.Dir(c.dir)
+	i.cmd.Env = append(i.cmd.Environ(), "PYTHONPATH=site", "SKEIN_BROKER="+c.url, "SKEIN_TOKEN="+c.token)
+	i.cmd.Stderr = &i.stderr
+	input, inputErr := i.cmd.StdinPipe()
+	output, outputErr := i.cmd.StdoutPipe()
+	if err := errors.Join(inputErr, outputErr, i.cmd.Start()); err != nil {
+		return nil, err
+	}
+	i.input = input
+	i.output = bufio.NewReader(output)
+	_, err := i.readLine()
+	return i, err
+}
+
+func (i *interpreter) call(line string) ([]byte, error) {
+	if _, err := fmt.Fprintln(i.input, line); err != nil {
+		return nil, err
+	}
+	return i.readLine()
+}
+
+func (i *interpreter) readLine() ([]byte, error) {
+	line, err := i.output.ReadBytes('\n')
+	if err != nil {
+		i.stop()
+		return nil, fmt.Errorf("%s: %s", i.cmd.ProcessState, &i.stderr)
+	}
+	return line, nil
+}
+
+func (i *interpreter) stop() {
+	_ = i.cmd.Process.Kill() // it may have exited
+	_ = i.cmd.Wait()
 }
 
 // callGo makes a call in this process, which does nothing else meanwhile.

@@ -123,6 +123,16 @@ func (b *bench) summarize(r row, samples [2][]sample) result {
 func (c *cluster) runOnce(ctx context.Context, r row) (sample, error) {
 	c.runs++
 	s := c.newScript(c.runs)
+	if program := programs[r.library()]; program != nil { // its start is slow, so the idle broker would blur the row
+		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+		defer cancel()
+		started, err := c.startInterpreter(ctx, program)
+		if err != nil {
+			return sample{}, err
+		}
+		defer started.stop()
+		c.interpreter = started
+	}
 	for _, name := range c.plan.temporaryObjects(r) {
 		object := c.plan.Temporary[name]
 		defer func() {

@@ -397,6 +397,7 @@ recipes:
   POST /v1/groups/{group}/seek, of a queue past a history:
     before: [&createBehind 'PUT /v1/queues/$new_queue {"topics":["chores"],"from":"earliest"}']
     run: POST /v1/groups/$new_queue/seek {"topic":"chores","to":"latest"}
+    scope: all # it counts the jobs that it drops
   POST /v1/groups/{group}/seek, of a queue back over a history:
     before: ['PUT /v1/queues/$new_queue {"topics":["chores"],"from":"latest"}']
     run: POST /v1/groups/$new_queue/seek {"topic":"chores","to":"earliest"}
@@ -418,6 +419,10 @@ recipes:
   POST /v1/queues/{queue}/purge, of a snapshot after a history:
     before: [*addChore, *countChores]
     run: POST /v1/queues/veterans/purge?snapshot=$snapshot => "purged":1,
+  POST /v1/queues/{queue}/purge, a dry run of a whole history:
+    before: [*createBehind]
+    run: POST /v1/queues/$new_queue/purge?dryRun=true
+    scope: all
   POST /v1/queues/{queue}/purge, of a snapshot of a whole history:
     before: [*createBehind, "POST /v1/queues/$new_queue/purge?dryRun=true"]
     run: POST /v1/queues/$new_queue/purge?snapshot=$snapshot

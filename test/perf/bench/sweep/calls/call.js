@@ -1,5 +1,6 @@
 // Makes one call of the sweep's plan, and prints its CPU time. libraries.go describes the calls.
 
+import { once } from "node:events";
 import { Client } from "skeinmq";
 
 const client = new Client(String(process.env.SKEIN_BROKER), { token: process.env.SKEIN_TOKEN });
@@ -34,7 +35,9 @@ const calls = {
   },
 };
 
-const [name, ...args] = process.argv.slice(2);
+console.log("ready");
+const [line] = await once(process.stdin, "data");
+const [name, ...args] = String(line).trim().split(" ");
 const began = process.cpuUsage();
 await calls[name](...args);
 const { user, system } = process.cpuUsage(began);

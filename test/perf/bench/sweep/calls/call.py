@@ -1,7 +1,6 @@
 """Makes one call of the sweep's plan, and prints its CPU time. libraries.go describes the calls."""
 
 import os
-import sys
 import threading
 import time
 
@@ -43,6 +42,8 @@ def output(queue: str, topic: str, output_topic: str) -> None:
     text.commit()
 
 
+print("ready", flush=True)
+name, *args = input().split()
 began = time.process_time()
-globals()[sys.argv[1]](*sys.argv[2:])
-print(f"{time.process_time() - began:f}s")
+globals()[name](*args)
+print(f"{time.process_time() - began:f}s", flush=True)
