@@ -251,7 +251,7 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 	var busy sync.WaitGroup
 	busy.Add(len(hosts))
 	g, ctx := errgroup.WithContext(ctx)
-	log := newLogger(cfg, os.Stderr).Hook(zerolog.HookFunc(func(e *zerolog.Event, level zerolog.Level, _ string) {
+	log := newLogger(cfg).Hook(zerolog.HookFunc(func(e *zerolog.Event, level zerolog.Level, _ string) {
 		if level == zerolog.WarnLevel && ctx.Err() != nil {
 			e.Discard() // that the others are away is no news then
 		}
@@ -264,7 +264,7 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 		g.Go(func() error {
 			defer done() // also if the broker fails to start
 			return node.Run(ctx, node.Config{
-				Settings: own, Version: buildInfo().Version, Logger: log,
+				Settings: own, Version: buildInfo().Version, Logger: log, LogOutput: stderr,
 				StopBarrier: func() { done(); busy.Wait() },
 				Opened: func(e node.Endpoints) {
 					bound[i] = e.Settings

@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
+	"time"
 	_ "time/tzdata" // for $TZ in the image, which has no zone files
 
 	"github.com/skeinmq/skein/internal/cli"
@@ -16,6 +17,9 @@ import (
 	"github.com/skeinmq/skein/internal/node"
 	"github.com/spf13/cobra"
 )
+
+// flushTimeout is how long a blocked log output delays the end of the process.
+const flushTimeout = 5 * time.Second
 
 func main() {
 	root, signals := root(), []os.Signal{syscall.SIGINT, syscall.SIGTERM}
@@ -26,8 +30,12 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
-	if err := root.ExecuteContext(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "broker: "+err.Error())
+	err = root.ExecuteContext(ctx)
+	if err != nil {
+		fmt.Fprintln(stderr, "broker: "+err.Error())
+	}
+	stderr.Flush(flushTimeout)
+	if err != nil {
 		os.Exit(command.ExitCode(err)) //nolint:gocritic // stop has nothing left to do
 	}
 }

@@ -92,7 +92,7 @@ func makeMonitor(text []byte, name string, out io.Writer) (*monitor.Monitor, err
 		if level, err := zerolog.ParseLevel(s.Level); err == nil {
 			zerolog.SetGlobalLevel(level) // which the API can change while it runs
 		}
-		return newLogger(conf.Settings{LogLevel: "debug", LogFormat: s.Format}, os.Stderr)
+		return newLogger(conf.Settings{LogLevel: "debug", LogFormat: s.Format})
 	})
 	if err != nil {
 		zerolog.SetGlobalLevel(before)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/logqueue"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/node"
@@ -34,22 +35,25 @@ required (see docs/deploy/security.md), or to off, which admits anyone who can c
 		if err != nil {
 			return err
 		}
-		log := newLogger(cfg, os.Stderr)
+		log := newLogger(cfg)
 		opened := func(e node.Endpoints) {
 			if cfg.Auth.LocalOnly() {
 				log.Warn().Str("address", e.ClientAddr).Msg("auth is not set, so this broker serves only this machine; to serve others, " + conf.AuthChoices)
 			}
 		}
-		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log, Opened: opened})
+		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log, LogOutput: stderr, Opened: opened})
 	}
 	return cmd
 }
 
-// newLogger writes JSON lines, or lines for people, to file: in colours on a terminal.
-func newLogger(cfg conf.Settings, file *os.File) zerolog.Logger {
-	var w io.Writer = file
+// stderr takes the process's log and its last error. main flushes it.
+var stderr = logqueue.New(os.Stderr)
+
+// newLogger writes JSON lines, or lines for people, to stderr: in colours on a terminal.
+func newLogger(cfg conf.Settings) zerolog.Logger {
+	var w io.Writer = stderr
 	if cfg.LogFormat == "console" {
-		w = zerolog.ConsoleWriter{Out: file, TimeFormat: "15:04:05.000", NoColor: !isatty.IsTerminal(file.Fd())}
+		w = zerolog.ConsoleWriter{Out: stderr, TimeFormat: "15:04:05.000", NoColor: !isatty.IsTerminal(os.Stderr.Fd())}
 	}
 	level, err := zerolog.ParseLevel(cfg.LogLevel)
 	if err != nil {

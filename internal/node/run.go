@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/logqueue"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data/vfs"
@@ -32,6 +33,8 @@ type Config struct {
 	Settings conf.Settings
 	Version  string // release, reported to peers and by the admin API
 	Logger   zerolog.Logger
+	// LogOutput, if set, is where Logger writes. The broker reports when it is blocked.
+	LogOutput *logqueue.Writer
 
 	// ObjectStore, if set, replaces the store that Settings.Archive names.
 	ObjectStore objectstore.Store

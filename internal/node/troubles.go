@@ -15,7 +15,7 @@ import (
 // troubles returns what an operator should fix although this broker runs. It does not block.
 func (n *cluster) troubles() []topology.Trouble {
 	return slices.Concat(n.diskTroubles(), n.strandedTroubles(), n.certificateTroubles(), n.rejections.troubles(), n.linkTroubles(),
-		n.clockWatch.Troubles(), n.clusterRetention.Troubles())
+		n.clockWatch.Troubles(), n.clusterRetention.Troubles(), n.logTroubles())
 }
 
 // diskTroubles reports this broker's own errors in writing and reading.

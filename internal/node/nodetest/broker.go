@@ -78,7 +78,11 @@ func (b *Broker) launch(cfg node.Config, flags []string) {
 	opened := make(chan node.Endpoints, 1)
 	cfg.Settings = settings
 	cfg.Version = "test"
-	cfg.Logger = zerolog.New(&b.log).Level(zerolog.WarnLevel).With().Timestamp().Logger()
+	var log io.Writer = &b.log
+	if cfg.LogOutput != nil {
+		log = io.MultiWriter(log, cfg.LogOutput)
+	}
+	cfg.Logger = zerolog.New(log).Level(zerolog.WarnLevel).With().Timestamp().Logger()
 	cfg.Opened = func(e node.Endpoints) { opened <- e }
 
 	ctx, cancel := context.WithCancel(context.Background())

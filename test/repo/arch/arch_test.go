@@ -19,7 +19,7 @@ const module = "github.com/skeinmq/skein"
 // other: siblings meet only in internal/node.
 var layers = [][]string{
 	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/stopwatch", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/base/requestjson", "internal/base/spelling", "internal/metadata/schema"},
-	{"internal/core/token", "internal/base/certs", "internal/base/fair", "client"},
+	{"internal/core/token", "internal/base/certs", "internal/base/fair", "internal/base/logqueue", "client"},
 	{"internal/archive/objectstore", "internal/base/spool", "internal/core/topology"},
 	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
 	{"internal/core/search", "internal/core", "internal/queues/history", "internal/queues/perkey", "internal/queues/ratelimit"},
