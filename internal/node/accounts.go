@@ -31,7 +31,7 @@ func (n *services) makeAccounts() (err error) {
 	if cfg.Enabled {
 		cfg.Issuer, err = oidc.Trust(oidc.Config{
 			URL: s.OIDCIssuer, Audience: s.OIDCAudience, GroupsClaim: s.OIDCGroupsClaim,
-			CAFile: s.OIDCCAFile, TokenFile: s.OIDCTokenFile, Logger: cfg.Logger,
+			CAFile: s.OIDCCAFile, TokenFile: s.OIDCTokenFile, Logger: cfg.Logger, Dial: n.options.DialOutside,
 			ProviderFile: filepath.Join(n.cfg.DataDir, "oidc-provider"),
 		}, oidc.OwnPod(n.cfg.StatefulSet))
 		if err != nil {

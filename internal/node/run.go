@@ -56,8 +56,8 @@ type Config struct {
 
 	// DialSource, if set, replaces TCP for the connections of links, except those to a schema registry.
 	DialSource func(ctx context.Context, network, addr string) (net.Conn, error)
-	// DialWebhook, if set, replaces TCP for the requests of queues that push.
-	DialWebhook func(ctx context.Context, network, addr string) (net.Conn, error)
+	// DialOutside, if set, replaces TCP for webhooks, the OIDC issuer and an external schema registry.
+	DialOutside func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Opened, if set, is called once all ports are bound.
 	Opened func(Endpoints)

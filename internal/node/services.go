@@ -182,8 +182,8 @@ func (n *services) makeQueues() error {
 	if err != nil {
 		return err
 	}
-	if n.options.DialWebhook != nil {
-		webhooks.DialWith(n.options.DialWebhook)
+	if n.options.DialOutside != nil {
+		webhooks.DialWith(n.options.DialOutside)
 	}
 	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
@@ -266,7 +266,7 @@ func (n *services) makeSchedules(jobs schedules.Queues) {
 func (n *services) makeSchemas() (err error) {
 	cfg := registry.Config{Config: n.statelogConfig("schemas"), Access: n.permissions, Registerer: n.registry}
 	if n.cfg.SchemaRegistry.URL != "" {
-		if cfg.External, err = remote.New(remote.Config(n.cfg.SchemaRegistry)); err != nil {
+		if cfg.External, err = remote.NewWith(remote.Config(n.cfg.SchemaRegistry), nil, n.options.DialOutside); err != nil {
 			return fmt.Errorf("invalid schema-registry-url: %w", err)
 		}
 	}

@@ -77,7 +77,7 @@ type client struct {
 }
 
 func newClient(cfg Config) (*client, error) {
-	c := &client{transport: http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: fetchTimeout}}
+	c := &client{transport: http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: fetchTimeout, DialContext: cfg.Dial}}
 	if cfg.apiServer == "" {
 		c.transport.Proxy = http.ProxyFromEnvironment
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -52,6 +53,8 @@ type Config struct {
 	TokenFile     string // bearer token for discovery and keys, if set
 	ProviderFile  string // where a pod remembers that the issuer is no Kubernetes cluster
 	Logger        zerolog.Logger
+	// Dial, if set, replaces TCP.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// apiServer is the URL of a Kubernetes API server that has the keys. The issuer's own URL is then only
 	// a name, which need not be reachable.

@@ -167,7 +167,7 @@ func (c *Cluster) Start(i int, flags ...string) {
 		ReserveFS:   limitedFS{machine: c.Machine(i)},
 		Listen:      c.Network.Listen,
 		Dial:        func(ctx context.Context, addr string) (net.Conn, error) { return c.Network.Dial(ctx, host, addr) },
-		DialWebhook: func(ctx context.Context, _, addr string) (net.Conn, error) { return c.Network.Dial(ctx, host, addr) },
+		DialOutside: func(ctx context.Context, _, addr string) (net.Conn, error) { return c.Network.Dial(ctx, host, addr) },
 	}
 	if c.source != nil {
 		cfg.DialSource = c.dialSource
