@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"context"
+	"errors"
 
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -38,19 +39,29 @@ func (NoArchive) TieredEnd(topology.LogID) (topology.Offset, error) { return -1,
 // partitions leaves them out, so that the store never delays the others (A6).
 var ErrPending = archive.ErrPending
 
-// readEvicted reads an offset that is outside the local copy of a tiered log.
-func (rd *Reader) readEvicted(ctx context.Context, log topology.LogID, from topology.Offset, local topology.OutOfRange, maxBytes int, turn *Slot) (data.ReadResult, error) {
+// readEvicted reads an offset that is outside the local copy of a tiered log. It does not wait for the store.
+func (rd *Reader) readEvicted(ctx context.Context, log topology.LogID, from topology.Offset, local topology.OutOfRange, maxBytes int) (data.ReadResult, error) {
 	if start := rd.cfg.Logs.Info(log).Start; from < start || from >= local.Start {
 		return data.ReadResult{Next: from}, &topology.OutOfRange{Start: start, End: local.End}
 	}
-	if turn.noWait {
-		return rd.cfg.Archive.Read(ctx, log, from, local.Start, maxBytes, false)
+	return rd.cfg.Archive.Read(ctx, log, from, local.Start, maxBytes, false)
+}
+
+// maxDownloads bounds how often a request waits for a block that the cache then replaces before its use.
+const maxDownloads = 4
+
+// withDownload calls read, which begins at an offset of a log. After ErrPending it waits for that offset's
+// download, and calls read again. read must keep no memory: a store that hangs would otherwise let a few
+// dozen requests hold the whole budget (A6).
+func (rd *Reader) withDownload(ctx context.Context, log topology.LogID, from topology.Offset, read func() error) error {
+	err := read()
+	for downloads := 0; errors.Is(err, ErrPending) && downloads < maxDownloads; downloads++ {
+		localStart, _ := rd.cfg.Archive.LocalStart(log)
+		_, err = rd.cfg.Archive.Read(ctx, log, from, max(localStart, from+1), 1, true)
+		if err != nil {
+			return err
+		}
+		err = read()
 	}
-	held := turn.held
-	turn.Release()
-	r, err := rd.cfg.Archive.Read(ctx, log, from, local.Start, maxBytes, true)
-	if err == nil {
-		err = turn.Acquire(ctx, held)
-	}
-	return r, err
+	return err
 }

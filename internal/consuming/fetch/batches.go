@@ -135,7 +135,7 @@ func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
 
 // readOnce adds the batches of one log read to r and reports whether another read is worthwhile.
 func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ error) {
-	slot := Slot{Semaphore: b.rd.CatchUp, noWait: true}
+	slot := Slot{Semaphore: b.rd.CatchUp}
 	if err := slot.Acquire(ctx, b.Size >= CatchUpBytes); err != nil {
 		return false, err
 	}

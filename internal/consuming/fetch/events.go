@@ -46,7 +46,6 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 	share := max(min(capacity, minPartitionShare), capacity/len(ready))
 	b := NewResponse(e)
 	work := b.Begin(mem)
-	work.NoWait = true
 	sink := &eventSink{Response: b, work: work, topic: t}
 	var failed error
 	for _, p := range ready {

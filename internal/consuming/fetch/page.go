@@ -63,8 +63,24 @@ func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, margins topol
 
 // ReadPage reads from an offset up to the limits of q or the stable offset. The caller must release
 // the buffer of the page.
-func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (_ *core.FetchResult, _ *Response, err error) {
+func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (*core.FetchResult, *Response, error) {
 	var p *page
+	err := rd.withDownload(ctx, q.Topic.Log(q.Partition), from, func() (err error) {
+		p, err = rd.tryPage(ctx, q, from)
+		return err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.start, HighWatermark: p.end, Withheld: p.withheld}
+	for _, d := range p.damaged {
+		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
+	}
+	return res, p.Response, nil
+}
+
+// tryPage waits for memory, but not for the archive.
+func (rd *Reader) tryPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (p *page, err error) {
 	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
 		p = &page{Response: NewResponse(q.Encoding), topic: &q.Topic, partition: q.Partition, next: from, resolved: q.Start.Kind != core.FromOffset}
 		err = rd.fillPage(ctx, p, q, mem)
@@ -75,14 +91,7 @@ func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topol
 		}
 		return !starved
 	})
-	if err = cmp.Or(queueErr, err); err != nil {
-		return nil, nil, err
-	}
-	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.start, HighWatermark: p.end, Withheld: p.withheld}
-	for _, d := range p.damaged {
-		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
-	}
-	return res, p.Response, nil
+	return p, cmp.Or(queueErr, err)
 }
 
 func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, mem *Reservation) error {
@@ -95,9 +104,13 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 	bounds := rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log))
 	p.start, p.end = bounds.Start, bounds.Stable
 	p.withheld = int64(bounds.HighWatermark - bounds.Stable)
-	for p.recordsLeft > 0 && p.bytesLeft > 0 && p.next < p.end {
+	for from := p.next; p.recordsLeft > 0 && p.bytesLeft > 0 && p.next < p.end; {
 		before := p.next
-		if err := rd.extendPage(ctx, p, log); err != nil {
+		err := rd.extendPage(ctx, p, log)
+		if errors.Is(err, ErrPending) && p.next > from {
+			return nil // the next page waits, without this one's memory
+		}
+		if err != nil {
 			return err
 		}
 		if p.full || p.next == before || work.Exhausted() {
@@ -119,7 +132,7 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID) e
 	if _, whole := p.Encoder.(core.BatchEncoder); whole && p.resolved && err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < p.next {
 		r.Batches, err = work.trimFirst(r.Batches, p.next)
 	}
-	if (errors.Is(err, ErrGap) || errors.Is(err, ErrNoMemory)) && p.count > 0 {
+	if (errors.Is(err, topology.ErrUnavailable) || errors.Is(err, ErrNoMemory)) && p.count > 0 {
 		p.full = true // leave the error to the next read
 		return nil
 	}

@@ -95,7 +95,11 @@ func NewReader(cfg Config) *Reader {
 
 // ReadLog reads an internal log, outside the memory budget and the catch-up limit.
 func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
-	r, buf, err := rd.read(ctx, log, layout, from, maxBytes, buf, &Slot{})
+	var r Result
+	err := rd.withDownload(ctx, log, from, func() (err error) {
+		r, buf, err = rd.read(ctx, log, layout, from, maxBytes, buf, &Slot{})
+		return err
+	})
 	return r.ReadResult, buf, err
 }
 
@@ -124,8 +128,8 @@ type Remote interface {
 }
 
 // Read reads committed batches into the buffer of w, filling gaps from other replicas. It skips
-// markers and aborted batches, and stops at an open transaction. Its errors include ErrGap and
-// ErrNoMemory.
+// markers and aborted batches, and stops at an open transaction. Its errors include ErrGap,
+// ErrPending and ErrNoMemory.
 func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p topology.Partition, from topology.Offset, maxBytes int, turn *Slot) (Result, error) {
 	r, err := rd.readStored(ctx, w, t, p, from, maxBytes, turn)
 	if err == nil {
@@ -146,7 +150,6 @@ func (rd *Reader) readStored(ctx context.Context, w *Scratch, t *topology.Topic,
 	if !w.Reserve(0, 0) {
 		return Result{}, ErrNoMemory
 	}
-	turn.noWait = w.NoWait
 	r, buf, err := rd.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
 	return r, err
@@ -209,7 +212,7 @@ func (rd *Reader) read(ctx context.Context, log topology.LogID, layout topology.
 	r, buf, err := rd.cfg.Logs.Read(log, from, maxBytes, buf)
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
 		if _, tiered := rd.cfg.Archive.LocalStart(log); tiered {
-			r, err = rd.readEvicted(ctx, log, from, *out, maxBytes, turn)
+			r, err = rd.readEvicted(ctx, log, from, *out, maxBytes)
 			return Result{ReadResult: r, Archived: true}, buf, err
 		}
 		return Result{ReadResult: r}, buf, err
@@ -310,7 +313,6 @@ func newSemaphore() Semaphore { return make(Semaphore, max(1, runtime.GOMAXPROCS
 type Slot struct {
 	Semaphore Semaphore
 	held      bool
-	noWait    bool // see Scratch.NoWait
 }
 
 // Acquire waits for a slot if far is set, which marks a catch-up read.

@@ -71,7 +71,15 @@ func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Pa
 }
 
 // CopyRecord returns a deep copy of one record. Its batch is charged to the budget while it is decoded.
-func (rd *Reader) CopyRecord(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset) (out recordbatch.Record, err error) {
+func (rd *Reader) CopyRecord(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset) (out recordbatch.Record, _ error) {
+	err := rd.withDownload(ctx, t.Log(p), at, func() (err error) {
+		out, err = rd.tryCopyRecord(ctx, t, p, at)
+		return err
+	})
+	return out, err
+}
+
+func (rd *Reader) tryCopyRecord(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset) (out recordbatch.Record, err error) {
 	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
 		work := new(Response).Begin(mem)
 		defer work.Release()
@@ -96,7 +104,6 @@ func (rd *Reader) CopyBatches(ctx context.Context, t *topology.Topic, p topology
 		work := new(Response).Begin(mem)
 		defer work.Release()
 		var r Result
-		work.NoWait = true
 		if r, err = rd.Read(ctx, work, t, p, from, maxBytes, &Slot{}); err != nil {
 			return !mem.Starved()
 		}

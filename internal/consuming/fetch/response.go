@@ -118,7 +118,6 @@ type Scratch struct {
 	undecoded    int       // the work spent on records that failed to decode, which the response's size hides
 	expanded     int       // bytes decoded, or read and filtered out, so far
 	CatchUp      bool      // the response is expected to be large
-	NoWait       bool      // a read fails with ErrPending instead of waiting for the archive
 }
 
 // maxExpanded is how many bytes a response decompresses or skips before it ends. Its size does not

@@ -139,6 +139,18 @@ func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(
 		return from, err
 	}
 	var r Result
+	err = s.rd.withDownload(ctx, s.log, from, func() (err error) {
+		r, err = s.tryRead(ctx, from, visit)
+		return err
+	})
+	if err == nil && r.Next <= from {
+		err = fmt.Errorf("%w: this broker has not stored offset %d yet", topology.ErrUnavailable, from)
+	}
+	return r.Next, err
+}
+
+// tryRead waits for memory, but not for the archive. The batches of its result are no longer valid.
+func (s *timeSearch) tryRead(ctx context.Context, from topology.Offset, visit func(*data.Batch, []recordbatch.Record) bool) (r Result, err error) {
 	queueErr := s.rd.Memory.Run(ctx, func(mem *Reservation) bool {
 		work := new(Response).Begin(mem)
 		defer work.Release()
@@ -160,9 +172,5 @@ func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(
 		}
 		return !mem.Starved()
 	})
-	err = errors.Join(queueErr, err)
-	if err == nil && r.Next <= from {
-		err = fmt.Errorf("%w: this broker has not stored offset %d yet", topology.ErrUnavailable, from)
-	}
-	return r.Next, err
+	return r, errors.Join(queueErr, err)
 }

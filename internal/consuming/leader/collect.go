@@ -79,7 +79,6 @@ func newCollector(ctx context.Context, dp *Dispatcher, ses *LocalSession, number
 		bytes: mem.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
 		oversize: q.MaxBytes > dp.cfg.Reads.Limits.MaxBytes, paused: q.Paused,
 	}
-	c.work.NoWait = true
 	c.slot.Semaphore = dp.cfg.Reads.Reader.CatchUp
 	now := dp.cfg.Now()
 	c.response = ses.NewResponse(ctx, number, now)
