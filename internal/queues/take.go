@@ -101,6 +101,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		return err
 	}
 	defer c.unlock()
+	var unreadable error // of a job that was postponed; the worker learns of it if it gets no other
 	for began := time.Now(); ; {
 		plan, idle, err := c.prepare(ctx, tk.records, tk.plan)
 		if err != nil {
@@ -121,7 +122,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		}
 		result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease))
 		if len(plan.Ready) == 0 {
-			return nil
+			return unreadable
 		}
 		if plan.Alone && len(tk.leased) > 0 {
 			f.passOver(result.Partition)
@@ -141,6 +142,9 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 				f.passOver(result.Partition)
 			}
 			return err
+		}
+		if len(g.Unreadable) > 0 && !errors.Is(err, errNotStored) {
+			unreadable = err
 		}
 		if needsTokens && len(g.Offsets) > 0 {
 			// Asking after the read wastes no tokens on records that do not fit.

@@ -21,8 +21,9 @@ func (tk *take) readInTurn(ctx context.Context, c *cursor, turns []topology.Offs
 		batches, size, err := tk.read(ctx, c, ascending, g)
 		count := len(g.Offsets) + len(g.Gone)
 		if count == 0 {
-			if errors.Is(err, errNotStored) {
-				g.Unreadable = ascending[:1] // the archive must not hold up other records (A6)
+			isRequestsFault := ctx.Err() != nil || errors.Is(err, topology.ErrBusy)
+			if err != nil && !isRequestsFault {
+				g.Unreadable = ascending[:1] // neither the archive nor a bad file may hold up other records (A6)
 			}
 			return nil, 0, err
 		}

@@ -13,7 +13,7 @@ import (
 // reasonExpired is the reason of a delivery whose lease has expired.
 const reasonExpired = "the lease expired"
 
-// unreadableDelay is how long an entry waits whose record is on its way from the archive.
+// unreadableDelay is how long an entry waits whose record cannot be read now.
 const unreadableDelay = 500 * time.Millisecond
 
 // closeDelay outlasts the fetches that a Kafka client leaves waiting when it stops polling.
