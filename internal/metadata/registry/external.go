@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -16,44 +15,74 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// How long a conversion waits for the registry before it uses an earlier response. A new latest version
+// matters to a producer. The other responses change only after a deletion, and a proxied read has a second.
+const (
+	latestPatience = 2 * time.Second
+	schemaPatience = 250 * time.Millisecond
+)
+
 // external implements core.Schemas and schemacache.Source with another registry.
 type external struct {
 	*remote.Client
-	access   Access
-	latest   memo[string, core.SchemaVersion]
-	subjects memo[int32, []string]
+	access Access
+	memo   memo
 }
 
 // Lookup uses only the registry's default context.
 func (e *external) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {
-	if ref.ID == 0 {
-		return e.SchemaByGUID(ctx, ref.GUID.String())
-	}
-	found, err := e.Schema(ctx, ref.ID)
-	return ref.ID, found, err
+	v, err := e.memo.get(ctx, ref, schemaPatience, func(ctx context.Context) (v core.SchemaVersion, err error) {
+		if ref.ID == 0 {
+			v.ID, v.Schema, err = e.SchemaByGUID(ctx, ref.GUID.String())
+			return v, err
+		}
+		v.ID = ref.ID
+		v.Schema, err = e.Schema(ctx, ref.ID)
+		return v, err
+	})
+	return v.ID, v.Schema, err
 }
 
 func (e *external) Shared(int32) bool { return false }
 
 func (e *external) Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {
-	load := func() (core.SchemaVersion, error) {
+	patience := schemaPatience
+	if version == core.LatestVersion {
+		patience = latestPatience
+	}
+	key := core.SchemaReference{Subject: subject, Version: version}
+	return e.memo.get(ctx, key, patience, func(ctx context.Context) (core.SchemaVersion, error) {
 		v, err := e.Version(ctx, subject, version)
 		for i, r := range v.References {
 			v.References[i].Subject = subjects.Qualify(subjects.ContextOf(v.Subject), r.Subject)
 		}
+		if err == nil && subjects.ContextOf(v.Subject) == "" { // the cache will refresh the schema by its id
+			e.memo.put(schema.Ref{ID: v.ID}, &memoEntry{value: v})
+		}
 		return v, err
-	}
-	if version != core.LatestVersion {
-		return load()
-	}
-	return e.latest.get(subject, load, func(v core.SchemaVersion) int { return len(v.Text) + len(v.Metadata) + len(v.RuleSet) })
+	})
 }
 
+// Contains remembers only that a subject has an id. An earlier response cannot show that it lacks one.
 func (e *external) Contains(ctx context.Context, subject string, id int32) (bool, error) {
-	load := func() ([]string, error) { return e.SubjectsOf(ctx, id) }
-	names, err := e.subjects.get(id, load, func(names []string) int { return memoEntryBytes * len(names) })
-	return slices.Contains(names, subject), err
+	type membership struct {
+		subject string
+		id      int32
+	}
+	_, err := e.memo.get(ctx, membership{subject, id}, schemaPatience, func(ctx context.Context) (none core.SchemaVersion, _ error) {
+		names, err := e.SubjectsOf(ctx, id)
+		if err == nil && !slices.Contains(names, subject) {
+			return none, errNotInSubject
+		}
+		return none, err
+	})
+	if errors.Is(err, errNotInSubject) {
+		return false, nil
+	}
+	return err == nil, err
 }
+
+var errNotInSubject = errors.New("the subject lacks the schema")
 
 func (e *external) ListSchemas(ctx context.Context, c core.Caller) ([]core.SchemaVersion, error) {
 	permitted, err := e.access.Filter(c, core.OpRead, core.ResourceSubject)
@@ -122,39 +151,4 @@ func fetchAll[K any](ctx context.Context, keys []K, fetch func(context.Context, 
 		return nil, err
 	}
 	return slices.DeleteFunc(versions, func(v core.SchemaVersion) bool { return cmp.Or(v.ID, v.Version) == 0 }), nil
-}
-
-const (
-	memoLifetime   = 5 * time.Second
-	memoBytes      = 8 << 20
-	memoEntryBytes = 1 << 10
-)
-
-// memo keeps successful results for up to memoLifetime, by dropping all of them at once.
-type memo[K comparable, V any] struct {
-	mu      sync.Mutex
-	values  map[K]V
-	bytes   int
-	expires time.Time
-}
-
-func (m *memo[K, V]) get(key K, load func() (V, error), size func(V) int) (V, error) {
-	m.mu.Lock()
-	if now := time.Now(); now.After(m.expires) || m.bytes > memoBytes {
-		m.values, m.bytes, m.expires = map[K]V{}, 0, now.Add(memoLifetime)
-	}
-	values := m.values
-	v, ok := values[key]
-	m.mu.Unlock()
-	if ok {
-		return v, nil
-	}
-	v, err := load()
-	if err == nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		values[key] = v
-		m.bytes += memoEntryBytes + size(v)
-	}
-	return v, err
 }

@@ -1,0 +1,73 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func TestMemoOutlastsAnOutage(t *testing.T) {
+	const patience, timeout = time.Second, 8 * time.Second
+	const hangs, deleted = -1, 0
+	synctest.Test(t, func(t *testing.T) {
+		var m memo
+		var latest atomic.Int32
+		load := func(context.Context) (v core.SchemaVersion, _ error) {
+			switch v.ID = latest.Load(); v.ID {
+			case hangs:
+				time.Sleep(timeout)
+				return core.SchemaVersion{}, topology.ErrUnavailable
+			case deleted:
+				return v, topology.ErrNotFound
+			}
+			return v, nil
+		}
+		for _, step := range []struct {
+			name     string
+			after    time.Duration
+			registry int32
+			want     int32
+			wantErr  error
+			wantWait time.Duration
+		}{
+			{name: "unknown during an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout},
+			{name: "first", registry: 1, want: 1},
+			{name: "recent", after: memoLifetime - 1, registry: 2, want: 1},
+			{name: "refreshed", after: 1, registry: 2, want: 2},
+			{name: "the outage begins", after: memoLifetime, registry: hangs, want: 2, wantWait: patience},
+			{name: "during that refresh", registry: hangs, want: 2},
+			{name: "the next refresh", after: timeout + memoLifetime, registry: hangs, want: 2},
+			{name: "long after the outage", after: time.Hour, registry: 3, want: 3},
+			{name: "deleted", after: memoLifetime, registry: deleted, wantErr: topology.ErrNotFound},
+			{name: "deleted before an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout},
+		} {
+			time.Sleep(step.after)
+			latest.Store(step.registry)
+			began := time.Now()
+			v, err := m.get(t.Context(), "key", patience, load)
+			if waited := time.Since(began); v.ID != step.want || !errors.Is(err, step.wantErr) || waited != step.wantWait {
+				t.Errorf("%s: got schema %d and %v after %v", step.name, v.ID, err, waited)
+			}
+			synctest.Wait()
+		}
+	})
+}
+
+func TestMemoIsBounded(t *testing.T) {
+	const size = 1 << 20
+	var m memo
+	large := core.SchemaVersion{Schema: core.Schema{Text: strings.Repeat("x", size)}}
+	for key := range 3 * memoBytes / size {
+		m.put(key, &memoEntry{value: large})
+		if m.bytes > memoBytes || m.bytes != len(m.entries)*(size+memoEntryBytes) {
+			t.Fatalf("%d entries count as %d bytes", len(m.entries), m.bytes)
+		}
+	}
+}
