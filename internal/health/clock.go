@@ -50,11 +50,14 @@ func NewClock(cfg ClockConfig) *Clock {
 	return c
 }
 
+// Offset returns how far the clock was ahead of most peers' in the latest comparison, or 0 without peers.
+func (c *Clock) Offset() time.Duration { return time.Duration(c.offset.Load()) }
+
 func (c *Clock) offsetSeconds() float64 {
 	if !c.known.Load() {
 		return math.NaN()
 	}
-	return time.Duration(c.offset.Load()).Seconds()
+	return c.Offset().Seconds()
 }
 
 // Run compares the clocks until ctx ends.
@@ -118,7 +121,7 @@ func majorityOffset(offsets []time.Duration) time.Duration {
 
 // Troubles describes a wrong clock for the cluster status.
 func (c *Clock) Troubles() []topology.Trouble {
-	offset := time.Duration(c.offset.Load())
+	offset := c.Offset()
 	if offset.Abs() < maxClockOffset {
 		return nil
 	}

@@ -109,7 +109,7 @@ func (n *services) makeProducer() (err error) {
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
 			return n.queues.Leader.AdmitRecords(&t, p, finishing)
 		},
-		CheckSpace: n.diskPressure.CheckSpace,
+		CheckSpace: n.diskPressure.CheckSpace, ClockOffset: n.clockWatch.Offset,
 		JobRetention: func(ctx context.Context, t *topology.Topic) (core.TopicRetention, error) {
 			return n.jobs.RecentRetention(ctx, t)
 		},

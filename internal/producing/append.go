@@ -35,6 +35,9 @@ type ProducerConfig struct {
 	// with or without peers.
 	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
+	// ClockOffset returns how far this broker's clock is ahead of its peers'. It may be nil.
+	ClockOffset func() time.Duration
+
 	// LogicalStart returns the start of a log whose local copy begins at local (A3). It is nil if no
 	// records are evicted.
 	LogicalStart func(log topology.LogID, local topology.Offset) topology.Offset

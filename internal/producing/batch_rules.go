@@ -36,7 +36,7 @@ func (c *Coalescer) codecAt(at *destination) recordbatch.Codec {
 // those have a lower limit.
 func (p *Producer) kafkaLimits(t *topology.Topic) recordbatch.Limits {
 	rules, maxBatch, maxRecord := t.Config.Rules(), p.cfg.Topics.MaxBatchBytes(*t), p.cfg.Topics.EffectiveMaxRecordBytes(*t)
-	lowest, highest := rules.TimestampRange(p.cfg.Coalescer.now(), true)
+	lowest, highest := p.timestampRange(rules, true)
 	limits := recordbatch.Limits{
 		Batch:            min(maxBatch, maxWriteBytes),
 		Unpacked:         int(min(maxWriteBytes, max(maxReservation(&p.cfg.Coalescer.workspace), p.cfg.MaxRequestBytes))),
@@ -57,8 +57,20 @@ const minRecordExpansion = 16 << 20
 
 // nativeTimestamps returns the timestamp range for native clients, as in recordbatch.Limits.
 func (p *Producer) nativeTimestamps(t *topology.Topic) (lowest, highest int64) {
-	lowest, highest = t.Config.Rules().TimestampRange(p.cfg.Coalescer.now(), false)
+	lowest, highest = p.timestampRange(t.Config.Rules(), false)
 	return max(lowest, 0), highest
+}
+
+// timestampRange returns the timestamps that this broker's clock or that of its peers allows. A wrong
+// clock would otherwise reject the records of every producer whose own is right.
+func (p *Producer) timestampRange(rules topology.TopicRules, kafkaClient bool) (lowest, highest int64) {
+	now := p.cfg.Coalescer.now()
+	lowest, highest = rules.TimestampRange(now, kafkaClient)
+	if p.cfg.ClockOffset == nil {
+		return lowest, highest
+	}
+	peersLowest, peersHighest := rules.TimestampRange(now-p.cfg.ClockOffset().Milliseconds(), kafkaClient)
+	return min(lowest, peersLowest), max(highest, peersHighest)
 }
 
 // checkTimestamps applies the topic's timestamp limits to the decoded records of req.
