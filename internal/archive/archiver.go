@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -59,6 +60,7 @@ type Archiver struct {
 	wake     chan struct{} // has the second loop run early
 	epoch    int64         // of the claim; only refresh uses it
 	warnings zerolog.Sampler
+	trouble  atomic.Pointer[error] // of a log whose transfers keep failing; nil if there is none
 
 	mu   sync.RWMutex
 	logs map[topology.LogID]*ledLog
@@ -180,6 +182,18 @@ func (a *Archiver) report(ctx context.Context, operation string, log topology.Lo
 	}
 	a.metrics.errors.WithLabelValues(operation).Inc()
 	a.cfg.Logger.WithLevel(level).Err(err).Str("operation", operation).Stringer("log", log).Msg("archiving failed; will retry")
+}
+
+// Troubles describes a store that has kept failing for the cluster status.
+func (a *Archiver) Troubles() []topology.Trouble {
+	err := a.trouble.Load()
+	if err == nil {
+		return nil
+	}
+	return []topology.Trouble{{
+		What: "it cannot archive records: " + (*err).Error(),
+		Do:   "Check the object store and the broker's access to it. Until it works, the disks keep what they would evict.",
+	}}
 }
 
 // bounds returns the logical and the local start of a log.

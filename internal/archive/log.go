@@ -24,6 +24,7 @@ type ledLog struct {
 	retryAt  time.Time // no transfer before, after a failure
 	failures int       // consecutive
 	failedAt time.Time // when the first of them began
+	failure  error     // the latest of them, unless they only lacked progress
 	// failedUploads counts the consecutive requests that have failed to store an object.
 	failedUploads int
 

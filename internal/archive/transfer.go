@@ -115,12 +115,17 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 			return
 		}
 		var due []transfer
+		var trouble *error
 		now := time.Now()
 		for _, l := range a.ledLogs() {
 			if t, ok := a.nextTransfer(l, now); ok {
 				due = append(due, t)
 			}
+			if err := l.lastingFailure(now); err != nil {
+				trouble = &err
+			}
 		}
+		a.trouble.Store(trouble)
 		slices.SortFunc(due, func(a, b transfer) int { return a.since.Compare(b.since) })
 		for _, t := range due {
 			if t.rationed && !a.small.AllowN(now, 1) {
@@ -142,6 +147,16 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 	}
 }
 
+// lastingFailure returns why the transfers of l have failed for at least warnInterval, or nil.
+func (l *ledLog) lastingFailure(now time.Time) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failure == nil || now.Sub(l.failedAt) < warnInterval {
+		return nil
+	}
+	return l.failure
+}
+
 // errNoProgress means that a transfer has nothing to do yet, as behind an open transaction.
 var errNoProgress = errors.New("nothing to transfer yet")
 
@@ -161,11 +176,15 @@ func (a *Archiver) execute(ctx context.Context, t transfer) {
 	case err == nil && t.operation == "list" && l.failedUploads > 0: // they would never count as lasting
 	case err == nil:
 		l.failures, l.failedUploads = 0, 0
+		l.failure = nil
 	case err == errNoProgress && !t.rationed:
 		l.retryAt, err, more = time.Now().Add(stepInterval), nil, false
 	default:
 		if l.failures == 0 {
 			l.failedAt = began
+		}
+		if err != errNoProgress {
+			l.failure = err
 		}
 		l.retryAt, l.failures = time.Now().Add(min(stepInterval<<min(l.failures, 5), maxRetryDelay)), l.failures+1
 	}

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -141,17 +142,19 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			{Name: "quorum", Ready: n.quorum.checkReady},
 			{Name: "shutdown", Ready: n.rollout.NotStopping}, {Name: "leaving", Ready: n.decommissioner.NotLeaving},
 		},
-		Repair:          n.replica,
-		Produced:        n.coalescer.Produced,
-		StoredBytes:     n.store.Bytes,
-		Zones:           n.owner.Zones,
-		Founding:        n.owner.BootstrapStatus,
-		Ranges:          n.ranges,
-		Decided:         n.replica.Decided,
-		DecidedEnd:      n.views.Led().DecidedEnd,
-		Others:          n.peerStatuses,
-		DialError:       n.gossip.DialError,
-		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.diskPressure.Troubles()...) },
+		Repair:      n.replica,
+		Produced:    n.coalescer.Produced,
+		StoredBytes: n.store.Bytes,
+		Zones:       n.owner.Zones,
+		Founding:    n.owner.BootstrapStatus,
+		Ranges:      n.ranges,
+		Decided:     n.replica.Decided,
+		DecidedEnd:  n.views.Led().DecidedEnd,
+		Others:      n.peerStatuses,
+		DialError:   n.gossip.DialError,
+		Troubles: func() []topology.Trouble {
+			return slices.Concat(n.troubles(), n.diskPressure.Troubles(), n.archiver.Troubles())
+		},
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,
 		Ends:            n.consumers.Admin.Ends,
