@@ -25,7 +25,8 @@ import (
 // in the group's description and in metrics, and is tried again behind all others.
 
 const (
-	deadLetterWidth      = 8                      // concurrent passes
+	deadLetterWidth      = 8                      // slots for passes
+	deadLetterSlotTime   = 500 * time.Millisecond // for which a pass holds its slot at most
 	deadLetterTimeout    = 10 * time.Second       // for one write; a pass starts no write after this long
 	deadLetterFailures   = 16                     // failed writes that end a pass
 	deadLetterRetryDelay = 2 * time.Second        // between attempts to write a stuck letter
@@ -44,6 +45,12 @@ func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.GroupLog) (n
 	}
 	if s.isCopy(w) {
 		return deadLetterRetryDelay
+	}
+	release := s.awaitSlot(ctx)
+	defer release()
+	letters, undecided = s.cfg.Settings.PendingLetters(w) // the settings may have changed during the wait
+	if undecided {
+		return groupstate.SettingsRetryDelay
 	}
 	flushErr := s.cfg.Store.Write(ctx, w.Log, false)
 	deadline, failures := s.cfg.Now().Add(deadLetterTimeout), 0
@@ -72,6 +79,22 @@ func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.GroupLog) (n
 		next = deadLetterRetryDelay
 	}
 	return next
+}
+
+// awaitSlot admits passes in order of arrival, and returns at once if ctx ends. A pass that lasts gives up
+// its slot and continues, so that letters which wait for a timeout do not stop those of other groups.
+func (s *Scheduler) awaitSlot(ctx context.Context) (release func()) {
+	select {
+	case s.passSlots <- struct{}{}:
+	case <-ctx.Done():
+		return func() {}
+	}
+	timer := time.AfterFunc(deadLetterSlotTime, func() { <-s.passSlots })
+	return func() {
+		if timer.Stop() {
+			<-s.passSlots
+		}
+	}
 }
 
 // isCopy reports whether an import still decides on the retries of w. The source of a link writes their

@@ -40,6 +40,7 @@ type Config struct {
 type Scheduler struct {
 	cfg               Config
 	leadershipChanged chan struct{}
+	passSlots         chan struct{} // a semaphore; see awaitSlot
 
 	written, cycles, dropped prometheus.Counter // documented in docs/reference/metrics.md
 }
@@ -50,7 +51,7 @@ func New(cfg Config) *Scheduler {
 	with.GaugeFunc("skein_group_retries", "Records awaiting redelivery on the partitions that this broker leads.", func() float64 { return float64(cfg.Store.PendingRetries()) })
 	with.GaugeFunc("skein_dead_letters_stuck", "Dead letters whose last write attempt failed, on the partitions that this broker leads.", func() float64 { return float64(cfg.Store.StuckLetters()) })
 	return &Scheduler{
-		cfg: cfg, leadershipChanged: make(chan struct{}, 1),
+		cfg: cfg, leadershipChanged: make(chan struct{}, 1), passSlots: make(chan struct{}, deadLetterWidth),
 		written: with.Counter("skein_dead_letters_total", "Records written to dead-letter topics."),
 		cycles:  with.Counter("skein_dead_letter_cycles_total", "Dead letters diverted to the topic dlq-cycles because they would have returned to a topic they came from."),
 		dropped: with.Counter("skein_retries_dropped_total", "Pending retries dropped because the record was removed, is damaged, or cannot be represented in the poll's encoding."),
@@ -74,7 +75,6 @@ func (s *Scheduler) Run(ctx context.Context) {
 	var (
 		running sync.WaitGroup
 		passes  sync.Map // the GroupLog with a dead-letter pass in progress
-		slots   = make(chan struct{}, deadLetterWidth)
 	)
 	defer running.Wait()
 	running.Go(func() { s.loadRetries(ctx) })
@@ -97,16 +97,13 @@ func (s *Scheduler) Run(ctx context.Context) {
 		due, next := s.cfg.Store.TakeDue(now)
 		for _, w := range due {
 			s.cfg.OnDue(w)
-			if _, busy := passes.Load(w); busy || len(slots) == cap(slots) {
+			if _, busy := passes.LoadOrStore(w, nil); busy {
 				s.cfg.Store.Reschedule(w, now+deadLetterBusy.Milliseconds())
 				continue
 			}
-			slots <- struct{}{}
-			passes.Store(w, nil)
 			running.Go(func() {
 				delay := s.writeDeadLetters(ctx, w)
 				passes.Delete(w)
-				<-slots
 				if delay > 0 {
 					s.cfg.Store.Reschedule(w, s.cfg.Now().Add(delay).UnixMilli())
 				}
