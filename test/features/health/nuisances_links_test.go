@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +22,7 @@ import (
 )
 
 func linkNuisances() []nuisance {
-	return []nuisance{standbyStalls(), sourceBrokerHangs(), sourceRecreatesTopic()}
+	return []nuisance{standbyStalls(), sourceBrokerHangs(), sourceRecreatesTopic(), deadLetterTopicIsAMirror()}
 }
 
 func linksFile(source *nodetest.Cluster, topics string, jobs bool) string {
@@ -194,5 +195,42 @@ func sourceRecreatesTopic() nuisance {
 	n.named = shows("GET /v1/links", "deleted and recreated")
 	n.cure = func(s *scene) { s.do("DELETE /v1/topics/"+badMirror, "") }
 	n.caughtUp = all(n.caughtUp, shows("GET /v1/topics/"+badMirror, `"highWatermark":1`))
+	return n
+}
+
+// deadLetterTopicIsAMirror lets a link take the name of a queue's dead-letter topic, which then rejects
+// writes. The queue's other jobs go on.
+func deadLetterTopicIsAMirror() nuisance {
+	const topic, queue, letters = "mail", "mail-worker", "mail-letters"
+	const jobs = 100
+	src := &linkSource{}
+	n := src.nuisance("dead-letter-topic-rejects", 1)
+	n.lasts = 10 * time.Second
+	n.prepare = func(s *scene) {
+		s.do("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":1}`, topic))
+		s.do("PUT /v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q],"deadLetterTopic":%q}`, topic, letters))
+		s.addWorker(queue, topic)
+	}
+	n.start = func(s *scene) {
+		src.create(letters)
+		s.expect("mirroring", succeeds("GET /v1/topics/"+letters, ""))
+		s.do("POST /v1/topic/"+topic+"/messages", strings.Repeat("\"poison\"\n", jobs), "Content-Type", "application/x-ndjson")
+	}
+	n.named = shows("GET /v1/queues/"+queue, "is a mirror of link")
+	n.cure = func(s *scene) { s.do("PATCH /v1/queues/"+queue, fmt.Sprintf(`{"deadLetterTopic":"local-%s"}`, letters)) }
+	n.caughtUp = func(s *scene) error {
+		r, err := send(s.operator, "GET /v1/topics/local-"+letters, "")
+		if err != nil {
+			return err
+		}
+		written := 0
+		for _, p := range nodetest.Decode[core.TopicInfo](s.t, r).Logs {
+			written += int(p.HighWatermark)
+		}
+		if written < jobs {
+			return fmt.Errorf("%d of %d dead letters are written", written, jobs)
+		}
+		return nil
+	}
 	return n
 }

@@ -205,7 +205,7 @@ func webhooksMisbehave(name, pushError string, misbehave http.HandlerFunc) nuisa
 					}
 					misbehave(w, r)
 				})
-				s.do("PUT /v1/queues/"+queueName(i), fmt.Sprintf(`{"topics":[%q],"push":%q}`, name, queueName(i)))
+				s.do("PUT /v1/queues/"+queueName(i), fmt.Sprintf(`{"topics":[%q],"push":%q,"from":"earliest"}`, name, queueName(i)))
 			}
 		},
 		named: shows("GET /v1/queues/"+queueName(0), pushError),

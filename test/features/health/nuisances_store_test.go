@@ -22,16 +22,17 @@ import (
 )
 
 const (
-	tieredTopic = "history" // its records leave the disks after a second
-	readEvicted = "GET /v1/topic/" + tieredTopic + "/partitions/0/records?offset=0"
-	evictedText = "an old record"
+	tieredTopic   = "history" // its records leave the disks after a second
+	readEvicted   = "GET /v1/topic/" + tieredTopic + "/partitions/0/records?offset=0"
+	evictedText   = "an old record"
+	historyWorker = "history-worker"
 )
 
 func storeNuisances() []nuisance {
 	return []nuisance{
 		storeFails("store-hangs", storetest.Hang, "being fetched from the archive"),
 		storeFails("store-denies", storetest.Fail, "archive"),
-		storeIsSlow(), storeLosesRetries(), storeDeniesOneSubscription(), storeHangsForDeadLetters(),
+		storeIsSlow(), restartWithoutStore(), storeLosesRetries(), storeDeniesOneSubscription(), storeHangsForDeadLetters(),
 	}
 }
 
@@ -131,24 +132,50 @@ func storeIsSlow() nuisance {
 	return n
 }
 
-// storeLosesRetries deletes the only copy of a job that is about to be retried. Later jobs of its partition go on.
+// retryAfter leaves the time to evict a record between its nack and its retry.
+const retryAfter = 20 * time.Second
+
+// evictARetry prepares a queue whose only job is evicted, and due soon. Its later jobs are bystanders.
+func evictARetry(s *scene) {
+	s.createHistory(1)
+	s.do("PUT /v1/queues/"+historyWorker, fmt.Sprintf(`{"topics":[%q]}`, tieredTopic))
+	jobs, err := receiveJobs(s.operator, historyWorker, tieredTopic)
+	s.must(err)
+	s.do(fmt.Sprintf("POST /v1/queues/%s/nack?receipt=%s&delay=%v", historyWorker, jobs[0].Receipt, retryAfter), "")
+	s.evictHistory()
+	s.do("PATCH /v1/topics/"+tieredTopic, `{"config":{"localRetentionMs":3600000}}`)
+	s.addWorker(historyWorker, tieredTopic)
+}
+
+var hasRunTheRetry = shows("GET /v1/queues/"+historyWorker, `"retrying":0,`)
+
+// restartWithoutStore restarts each broker while the store denies access, so no leader can list its objects.
+func restartWithoutStore() nuisance {
+	b := bucket{storetest.NewMemory()}
+	n := b.nuisance("restart-without-store")
+	n.uses = append(n.uses, usesQuorum)
+	n.waits = failover
+	n.lasts = retryAfter + 20*time.Second
+	n.prepare = evictARetry
+	n.start = func(s *scene) {
+		b.SetFaults(func(storetest.Op, string) storetest.Fault { return storetest.Fail })
+		for i := range s.Size() {
+			s.Start(i)
+			s.AwaitSettled()
+		}
+	}
+	n.named = all(unavailable(readEvicted, "", "the archive cannot be listed"), shows("GET /v1/cluster", "cannot archive records"))
+	n.caughtUp = all(n.caughtUp, hasRunTheRetry)
+	return n
+}
+
+// storeLosesRetries deletes the only copy of a job that is about to be retried.
 func storeLosesRetries() nuisance {
-	const queue = "history-worker"
-	const retryAfter = 30 * time.Second
 	b := bucket{storetest.NewMemory()}
 	n := b.nuisance("store-loses-a-retry")
 	lost := map[string][]byte{}
 	n.lasts = retryAfter + 15*time.Second
-	n.prepare = func(s *scene) {
-		s.createHistory(1)
-		s.do("PUT /v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q]}`, tieredTopic))
-		jobs, err := receiveJobs(s.operator, queue, tieredTopic)
-		s.must(err)
-		s.do(fmt.Sprintf("POST /v1/queues/%s/nack?receipt=%s&delay=%v", queue, jobs[0].Receipt, retryAfter), "")
-		s.evictHistory()
-		s.do("PATCH /v1/topics/"+tieredTopic, `{"config":{"localRetentionMs":3600000}}`)
-		s.addWorker(queue, tieredTopic)
-	}
+	n.prepare = evictARetry
 	n.start = func(s *scene) {
 		for _, key := range b.Keys() {
 			if strings.HasPrefix(key, "topics/") {
@@ -165,7 +192,7 @@ func storeLosesRetries() nuisance {
 			s.must(b.Put(s.t.Context(), key, object))
 		}
 	}
-	n.caughtUp = all(n.caughtUp, omits("GET /v1/queues/"+queue+"/records", `"offset":0,`))
+	n.caughtUp = all(n.caughtUp, hasRunTheRetry)
 	return n
 }
 
@@ -209,7 +236,6 @@ func storeDeniesOneSubscription() nuisance {
 // at once. Another group's letters are still written.
 func storeHangsForDeadLetters() nuisance {
 	const group, partitions = "auditor", 48
-	const retryAfter = 20 * time.Second
 	b := bucket{storetest.NewMemory()}
 	n := b.nuisance("store-hangs-for-dead-letters")
 	n.lasts = retryAfter + 30*time.Second

@@ -65,7 +65,7 @@ type account struct {
 // startBystanders returns once each of them has finished an operation.
 func (s *scene) startBystanders() *progress {
 	p := &progress{s: s, salt: s.rng.Uint32(), done: make(chan struct{})}
-	for _, b := range s.newBystanders() {
+	for _, b := range append(s.newBystanders(), s.guests...) {
 		a := &account{bystander: b, p: p, owed: map[string]time.Time{}, received: map[string]bool{}}
 		a.allowance = time.Minute // to connect, and to join a group
 		p.accounts = append(p.accounts, a)

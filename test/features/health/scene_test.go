@@ -68,7 +68,8 @@ type scene struct {
 	operator *nodetest.API  // sends each request to the next broker
 	receiver *http.ServeMux // of all webhooks
 
-	bystanders *process // runs all of them but goWorker
+	bystanders *process    // runs all of them but goWorker
+	guests     []bystander // further ones, which a nuisance adds in prepare
 	stage      *stage
 	progress   *progress // nil until the bystanders start
 
