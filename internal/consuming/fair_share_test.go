@@ -63,7 +63,7 @@ func TestConsumerSlotsHaveAShare(t *testing.T) {
 	r := newTestCluster(t, func(c *testConfig) { c.MaxConsumers = 20 })
 	r.topics.Create("t", 3)
 	for i := range 20 {
-		r.brokers[i%3].expectAs(200, "a", fmt.Sprintf("register?consumerId=%d&group=a.g&topic=t", i))
+		r.brokers[i%3].expectAs(200, "a", fmt.Sprintf("register?consumerId=%d&group=a.%d&topic=t", i, i%4))
 	}
 	for i, m := range r.brokers {
 		m.expectAs(429, "a", "register?consumerId=more&group=a.g&topic=t")
@@ -79,6 +79,16 @@ func TestConsumerSlotsHaveAShare(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestOneGroupLeavesConsumerSlotsToOthers(t *testing.T) {
+	r := newTestCluster(t, func(c *testConfig) { c.MaxConsumers = 16 })
+	r.topics.Create("t", 3)
+	for i := range 15 {
+		r.brokers[i%3].expectAs(200, "", fmt.Sprintf("register?consumerId=%d&group=leak&topic=t", i))
+	}
+	r.brokers[0].expectAs(429, "", "register?consumerId=more&group=leak&topic=t")
+	r.brokers[0].expectAs(200, "", "register?consumerId=other&group=healthy&topic=t")
 }
 
 func TestSubscriptionsHaveAShare(t *testing.T) {

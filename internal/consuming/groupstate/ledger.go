@@ -1,6 +1,7 @@
 package groupstate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -104,8 +105,13 @@ func (gl *Ledger) addTopic(reserve reserver, principal, group string, tp *offset
 	return gl.addOffsets(reserve, principal, group, int64(partitions+topicWeight))
 }
 
-// AddRetries reserves memory for retries of a group.
+// AddRetries reserves memory for retries of a group. A group that nacks everything leaves some to the
+// principal's other groups.
 func (gl *Ledger) AddRetries(principal, group string, bytes int64) error {
+	a := gl.account(group)
+	if bytes > 0 && gl.Retries.CheckPart(cmp.Or(principal, a.owner), a.retries) != nil {
+		return fmt.Errorf("%w: group %q has used its share of their memory; commit, or wait for redeliveries", ErrRetryLimit, group)
+	}
 	return gl.addRetries(reserveShare, principal, group, bytes)
 }
 
@@ -156,13 +162,16 @@ func (gl *Ledger) add(reserve reserver, principal, group string, offsets, retrie
 }
 
 // OwnerOf returns the principal that a group is charged to.
-func (gl *Ledger) OwnerOf(group string) string {
+func (gl *Ledger) OwnerOf(group string) string { return gl.account(group).owner }
+
+// account returns a copy, which is zero for an unknown group.
+func (gl *Ledger) account(group string) groupAccount {
 	gl.mu.Lock()
 	defer gl.mu.Unlock()
 	if a := gl.groups[group]; a != nil {
-		return a.owner
+		return *a
 	}
-	return ""
+	return groupAccount{}
 }
 
 // Run recounts the pools and saves the owners until ctx ends.

@@ -48,15 +48,9 @@ func topicListBytes(topics []string) (bytes int64) {
 	return bytes
 }
 
-// reserve charges a new session to its principal. A session that replaces another needs no free
-// slot. The caller holds mu.
+// reserve charges a new session to its principal, unless its group would leave too little to the
+// others. A session that replaces another needs no free slot. The caller holds mu.
 func (tb *Table) reserve(r *registration, replaces bool) error {
-	if replaces {
-		tb.Pools.Sessions.Charge(r.owner, 1)
-	} else if tb.Pools.Sessions.Reserve(r.owner, 1) != nil {
-		return fmt.Errorf("too many consumers are registered: the limit is %d; reuse consumer ids, or send goodbye for unused ones%.0w",
-			tb.cfg.MaxConsumers, topology.ErrBusy)
-	}
 	begun := map[string]bool{}
 	g := orEmpty(tb.groups[r.Group])
 	g.Lock()
@@ -65,7 +59,14 @@ func (tb *Table) reserve(r *registration, replaces bool) error {
 			begun[name] = true
 		}
 	}
+	members := int64(len(g.Members))
 	g.Unlock()
+	if replaces {
+		tb.Pools.Sessions.Charge(r.owner, 1)
+	} else if tb.Pools.Sessions.CheckPart(r.owner, members) != nil || tb.Pools.Sessions.Reserve(r.owner, 1) != nil {
+		return fmt.Errorf("too many consumers are registered: the limit is %d, and group %q has %d; reuse consumer ids, or send goodbye for unused ones%.0w",
+			tb.cfg.MaxConsumers, r.Group, members, topology.ErrBusy)
+	}
 	if err := tb.Pools.Subscriptions.Reserve(r.owner, topicListBytes(r.Topics)+int64(len(begun))*subscriptionBytes); err != nil {
 		tb.Pools.Sessions.Release(r.owner, 1)
 		return fmt.Errorf("too many topics are subscribed: %w", err)
