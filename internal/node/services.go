@@ -208,7 +208,8 @@ func (n *services) makeQueues() error {
 	n.shareGroups = sharegroups.New(sharegroups.Config{
 		Queues: n.queues, Catalog: n.queues.Coordinator,
 		LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue, Leader: logs.Cluster.Leader,
-		Members: n.kafkaGroups.MemberPool(),
+		Members:       n.kafkaGroups.MemberPool(),
+		ActiveWorkers: func(ctx context.Context, queue string) map[string]bool { return n.jobs.ActiveWorkers(ctx, queue) },
 	})
 	n.push = push.New(push.Config{
 		Webhooks: webhooks, Queues: n.queues.Leader, ChangeQueue: n.queues.ChangeQueue,

@@ -24,6 +24,7 @@ const letterTimeout = 3 * time.Second
 // the ledger for its state, so no index is needed. Lists and purges pass over the partitions.
 type Jobs struct {
 	peers   *peers
+	leader  *Leader
 	cfg     JobsConfig
 	waiters *jobWaiters
 	reads   readBatcher
@@ -63,7 +64,7 @@ type Letters interface {
 // NewJobs returns the Jobs of a Service.
 func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
-	j := &Jobs{peers: s.peers, cfg: cfg, waiters: s.waiters, Set: set}
+	j := &Jobs{peers: s.peers, leader: s.Leader, cfg: cfg, waiters: s.waiters, Set: set}
 	j.reports.byTopic = map[uuid.UUID]recentReport{}
 	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleAwaitedJob))
 	j.awaited = call.New(set, "queues/awaited", j.handleAwaitedJobs)

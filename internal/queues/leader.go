@@ -26,6 +26,7 @@ type Leader struct {
 	partitions partitionSet
 	feeds      feedSet
 	dispatcher *dispatch.Dispatcher // the Service uses it too, so that all receivers wait in one line
+	seen       seenWorkers          // likewise
 	rotations  rotations
 	waker      *waker
 	rates      *ratelimit.Gate
@@ -52,6 +53,7 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		feeds:      feedSet{cluster: cfg.Cluster, self: cfg.Self, topics: map[uuid.UUID]*topicFeeds{}},
 		unfinished: make(chan struct{}, 1),
 		waker:      newWaker(pr),
+		seen:       seenWorkers{pool: cfg.newPool("queue_workers", maxSeenWorkers), byKey: map[workerKey]*seenWorker{}},
 		memory:     memory,
 		cache:      cfg.newPool("queue_cache_bytes", cfg.Reads.Reader.Memory.Limit/4),
 		parked:     cfg.newBudget("queue_parked_bytes", cfg.MemoryBytes),
@@ -77,6 +79,7 @@ func (ld *Leader) tick(ctx context.Context) {
 		}
 	}
 	ld.exports.expire()
+	ld.seen.expire()
 	ld.updateFloors(ctx)
 	ld.feeds.dropDeleted(ld.cfg.TopicDeleted)
 	ld.feeds.expire()

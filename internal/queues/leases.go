@@ -20,6 +20,7 @@ func (ld *Leader) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 		return nil, err
 	}
 	r.Clamp(ld.cfg.Reads.Limits)
+	defer ld.seen.enter(c, r.Queue, r.Holder.Worker)()
 	ctx = core.WithCaller(ctx, c)
 	member := rotatingMember{r.Queue, r.RotatingMember}
 	if member.ID != "" {

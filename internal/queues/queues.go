@@ -140,7 +140,6 @@ type Service struct {
 	Leader      *Leader
 
 	cached      *catalog.Cache
-	seen        seenWorkers
 	waiters     *jobWaiters
 	extender    *extender
 	held        heldMetrics
@@ -160,7 +159,6 @@ func New(cfg Config) *Service {
 		Leader:      ld,
 		held:        newHeldMetrics(ld),
 		cached:      catalog.NewCache(cfg.newPool("queue_cached_definitions", catalog.MaxCached), pr.tasks.start),
-		seen:        seenWorkers{pool: cfg.newPool("queue_workers", maxSeenWorkers), byKey: map[workerKey]*seenWorker{}},
 		waiters:     newJobWaiters(cfg.newPool("queue_job_waits", cfg.MaxJobWaits)),
 		extender:    newExtender(pr),
 	}
@@ -213,7 +211,6 @@ func (s *Service) Run(ctx context.Context) error {
 	})
 	for wait.Sleep(ctx, maintenanceInterval) {
 		s.Leader.tick(ctx)
-		s.seen.expire()
 		s.cached.Expire()
 		s.Leader.dispatcher.Expire()
 	}

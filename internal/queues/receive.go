@@ -44,7 +44,7 @@ func (s *Service) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequ
 	if err != nil {
 		return err
 	}
-	defer s.seen.enter(c, r.Queue, r.Worker)()
+	defer s.Leader.seen.enter(c, r.Queue, r.Worker)()
 	ctx = core.WithCaller(ctx, c)
 	found, err := rc.search(ctx)
 	if err == nil && rc.acks.late.Load() && !rc.hasLeases() {

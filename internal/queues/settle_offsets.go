@@ -17,6 +17,9 @@ var errReloaded = fmt.Errorf("%w: the partition's leader or the queue changed du
 
 // SettleOffsets implements core.QueueLeases.
 func (ld *Leader) SettleOffsets(ctx context.Context, _ core.Caller, queue string, holder core.LeaseHolder, partitions []core.PartitionSettlement) {
+	if len(partitions) > 0 && partitions[0].Close {
+		ld.seen.forget(queue, holder.Worker)
+	}
 	ld.stage(ctx, queue, holder, partitions).store(ctx)
 }
 

@@ -62,6 +62,17 @@ func (sw *seenWorkers) enter(c core.Caller, queue, name string) (leave func()) {
 	}
 }
 
+// forget removes a worker whose session has ended.
+func (sw *seenWorkers) forget(queue, name string) {
+	key := workerKey{queue, name}
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	if w := sw.byKey[key]; w != nil && w.receiving == 0 {
+		sw.pool.Release(w.principal, 1)
+		delete(sw.byKey, key)
+	}
+}
+
 func (sw *seenWorkers) expire() {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
@@ -141,13 +152,33 @@ func mergeWorker(sum, w topology.Worker) topology.Worker {
 	return w
 }
 
-// handleWorkers omits partitions as handleInspect does.
-func (s *Service) handleWorkers(ctx context.Context, queue string, ranges call.Ranges) (workersResult, error) {
-	leased, partitions := s.Leader.countLeases(ctx, queue, ranges)
-	result := workersResult{Workers: s.seen.list(queue), Partitions: partitions}
+// ActiveWorkers returns the names of the workers that hold jobs or have recently asked for some, as far as
+// the brokers respond. Only the queue's coordinator may call it, because that would list idle members to others.
+func (j *Jobs) ActiveWorkers(ctx context.Context, queue string) map[string]bool {
+	cfg := &j.peers.cfg
+	workers := j.leader.listWorkers(ctx, queue, call.Served(ctx, cfg.Ring, cfg.Self, call.InternalLogs)).Workers
+	for _, peer := range j.workers.AtEach(ctx, cfg.Cluster.Live(), queue) {
+		workers = append(workers, peer.Value.Workers...)
+	}
+	active := map[string]bool{}
+	for _, w := range workers {
+		active[w.Name] = true
+	}
+	return active
+}
+
+func (ld *Leader) listWorkers(ctx context.Context, queue string, ranges call.Ranges) workersResult {
+	leased, partitions := ld.countLeases(ctx, queue, ranges)
+	result := workersResult{Workers: ld.seen.list(queue), Partitions: partitions}
 	for name, count := range leased {
 		result.Workers = append(result.Workers, topology.Worker{Name: name, Leased: count})
 	}
+	return result
+}
+
+// handleWorkers omits partitions as handleInspect does.
+func (s *Service) handleWorkers(ctx context.Context, queue string, ranges call.Ranges) (workersResult, error) {
+	result := s.Leader.listWorkers(ctx, queue, ranges)
 	for _, member := range s.Coordinator.members(queue) {
 		result.Workers = append(result.Workers, topology.Worker{Name: topology.WorkerName(member.ID), LastReceive: member.LastSeen})
 	}

@@ -45,6 +45,12 @@ func (l *layout) add(t *topology.Topic, readable bool, leaderOf func(token.Token
 	}
 }
 
+// isDivisible reports whether the members of a team can have different partitions.
+func (l *layout) isDivisible() bool {
+	leaders := slices.Compact(slices.Concat(l.leaders...))
+	return len(leaders) > 1
+}
+
 // assign returns the partitions for a rank in a team of the given size.
 func (l *layout) assign(rank, size int) []core.KafkaPartitions {
 	own := l.leadersFor(rank, size)
@@ -89,13 +95,16 @@ func (l *layout) leadersFor(rank, size int) (own []topology.Ordinal) {
 }
 
 // rank returns the position of m in its team by seniority, and the team's size. A member that has been
-// silent for two intervals does not count, so its leaders are served long before its session ends. The
-// caller holds co.mu.
+// silent for two intervals does not count, so its leaders are served long before its session ends. For a
+// working member, only working ones count (survey.go). The caller holds co.mu.
 func (co *Coordinator) rank(group, id string, m *member, heartbeatInterval time.Duration) (rank, size int) {
 	activeSince := time.Now().Add(-2 * heartbeatInterval)
 	size = 1
 	for otherID, other := range co.groups[group] {
 		if other == m || other.team != m.team || other.seen.Before(activeSince) {
+			continue
+		}
+		if m.working && !other.working {
 			continue
 		}
 		size++

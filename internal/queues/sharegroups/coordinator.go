@@ -43,6 +43,8 @@ type Config struct {
 	Partitions  core.PartitionFinder
 	Leader      func(token.Token) (topology.Ordinal, error)
 	Members     *fair.Pool // in bytes
+	// ActiveWorkers returns the names of the workers that hold jobs or have recently asked for some.
+	ActiveWorkers func(ctx context.Context, queue string) map[string]bool
 }
 
 // Coordinator implements core.ShareGroups. It is safe for concurrent use.

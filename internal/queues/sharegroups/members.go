@@ -28,6 +28,8 @@ type member struct {
 	clientID, clientHost string
 	joined, seen         time.Time
 	team                 uint64 // layout.team
+	working              bool   // see survey
+	surveyed             time.Time
 
 	memory   fair.Lease
 	deadline time.Time
@@ -71,7 +73,11 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, r core.Shar
 			return none, err
 		}
 	}
-	return co.update(c, &r, topics, &layout, core.ShareTimeouts(q.KafkaConfigs))
+	timeouts := core.ShareTimeouts(q.KafkaConfigs)
+	if layout.isDivisible() {
+		co.survey(ctx, r.Group, r.MemberID, timeouts.HeartbeatInterval())
+	}
+	return co.update(c, &r, topics, &layout, timeouts)
 }
 
 // check validates a heartbeat, and sorts its topics.

@@ -23,6 +23,7 @@ type fixture struct {
 	queue  topology.Queue
 	topics map[string]topology.Topic
 	pool   *fair.Pool
+	active map[string]bool // the members that fetch
 }
 
 func newFixture() *fixture {
@@ -51,8 +52,10 @@ func (f *fixture) leader(at token.Token) (topology.Ordinal, error) {
 	return 0, topology.ErrUnavailable
 }
 
+func (f *fixture) activeWorkers(context.Context, string) map[string]bool { return f.active }
+
 func (f *fixture) coordinator() *Coordinator {
-	return New(Config{Queues: f, Catalog: f, Members: f.pool, Leader: f.leader, LookUpTopic: func(name string) (topology.Topic, bool) {
+	return New(Config{Queues: f, Catalog: f, Members: f.pool, Leader: f.leader, ActiveWorkers: f.activeWorkers, LookUpTopic: func(name string) (topology.Topic, bool) {
 		t, ok := f.topics[name]
 		t.Name = name
 		return t, ok
@@ -124,6 +127,15 @@ func TestMembersDivideTheLeaders(t *testing.T) {
 		expect("abcde", "[0 3][1 4][2 5][0 3][1 4]")
 		time.Sleep(11 * time.Second) // the others have crashed
 		expect("be", "[0 2 3 5][1 4]")
+
+		f.active = map[string]bool{"b": true} // e hangs
+		time.Sleep(5 * time.Second)
+		expect("be", "[0 1 2 3 4 5][1 4]")
+		f.active = map[string]bool{"b": true, "e": true, "f": true}
+		time.Sleep(5 * time.Second)
+		expect("fbe", "[2 5][0 2 3 5][1 4]") // f is new, and may be in a crash loop
+		time.Sleep(5 * time.Second)
+		expect("bef", "[0 3][1 4][2 5]")
 	})
 }
 
