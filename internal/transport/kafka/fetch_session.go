@@ -65,10 +65,12 @@ func newFetchSessions(pool *fair.Pool) *fetchSessions {
 	return &fetchSessions{pool: pool, byID: map[int32]*fetchSession{}}
 }
 
-// charge resizes the memory of s, and reports whether its principal may hold that much.
+// charge resizes the memory of s, and reports whether its principal may hold that much. The last eighth
+// of the limit is left to share sessions, whose consumers cannot do without.
 func (ss *fetchSessions) charge(s *fetchSession) bool {
 	size := int64((1+len(s.list.entries))*entryBytes + s.list.nameBytes)
-	if size > ss.pool.Limit() {
+	more := size - s.memory.Held()
+	if more > 0 && ss.pool.Held(s.principal)+more > ss.pool.Limit()/8*7 {
 		ss.pool.CountRejection()
 		return false
 	}
