@@ -58,11 +58,12 @@ func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.Str
 		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); without a feed token, select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
-	if s.streams.Reserve(c.Principal, 1) != nil {
+	holder := cmp.Or(q.Holder, c.Principal)
+	if s.streams.Reserve(holder, 1) != nil {
 		return nil, fmt.Errorf("%w (max-streams %d)", errTooManyStreams, s.cfg.Streams.Max)
 	}
 	return &Stream{
-		Topic: q.Topic, Encoding: q.Encoding, ReleaseSlot: sync.OnceFunc(func() { s.streams.Release(c.Principal, 1) }),
+		Topic: q.Topic, Encoding: q.Encoding, ReleaseSlot: sync.OnceFunc(func() { s.streams.Release(holder, 1) }),
 		s: s, out: sink, maySend: q.MaySend,
 		heartbeat: min(cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), maxHeartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
 	}, nil

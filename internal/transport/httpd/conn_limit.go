@@ -8,6 +8,8 @@ type ConnLimit struct {
 	most  int64
 	open  atomic.Int64 // <= most, but for a moment
 	whole *ConnLimit   // that this is a part of, or nil
+
+	displaceable displaceableConns // including those of the parts
 }
 
 // NewConnLimit returns a limit of the given number of connections.
@@ -19,16 +21,21 @@ func (r *ConnLimit) Part(connections int) *ConnLimit {
 }
 
 // Take counts one more connection, or returns false if the limit is reached.
-func (r *ConnLimit) Take() bool {
+func (r *ConnLimit) Take() bool { return r.take() == nil }
+
+// take is Take, but returns the limit that is reached.
+func (r *ConnLimit) take() (reached *ConnLimit) {
 	if r == nil {
-		return true
+		return nil
 	}
-	open := r.open.Add(1)
-	isTaken := open <= r.most && r.whole.Take()
-	if !isTaken {
+	reached = r
+	if r.open.Add(1) <= r.most {
+		reached = r.whole.take()
+	}
+	if reached != nil {
 		r.open.Add(-1)
 	}
-	return isTaken
+	return reached
 }
 
 // Leave gives back what Take has counted.

@@ -28,15 +28,17 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !l.s.limit.Take() {
+		counted := &countedConn{Conn: c, remote: c.RemoteAddr(), s: l.s}
+		if socket := TCPConn(c); socket != nil {
+			counted.Conn = socket
+		}
+		counted.slot = l.s.limit.Admit(counted.remote, l.s.cfg.Pools.ByAddress, counted.displace)
+		if counted.slot == nil {
 			l.s.metrics.turned.Inc()
 			l.overflow.serve(l.s.secure(c))
 			continue
 		}
-		counted := &countedConn{Conn: c, remote: c.RemoteAddr(), s: l.s, pending: l.s.cfg.Pools.Pending.Add(c)}
-		if socket := TCPConn(c); socket != nil {
-			counted.Conn = socket
-		}
+		counted.pending = l.s.cfg.Pools.Pending.Add(c)
 		return l.s.secure(counted), nil
 	}
 }
@@ -47,7 +49,7 @@ type countedConn struct {
 	remote  net.Addr // of the client, also behind a load balancer
 	s       *Server
 	pending *PendingConn
-	once    sync.Once
+	slot    *ConnSlot
 	cut     atomic.Bool // by the client
 	lost    atomic.Bool // at the close there was more than the client had confirmed
 
@@ -90,11 +92,17 @@ func (c *countedConn) recordDelivery() { c.closing.Do(func() { c.lost.Store(!c.r
 func (c *countedConn) Close() error {
 	c.recordDelivery()
 	err := c.Conn.Close()
-	c.once.Do(func() {
-		c.pending.Remove()
-		c.s.limit.Leave()
-	})
+	c.pending.Remove()
+	c.slot.Leave()
 	return err
+}
+
+// displace closes the socket in favor of a new connection.
+func (c *countedConn) displace() {
+	c.s.metrics.turned.Inc()
+	c.s.warnings.Warn().Stringer("client", c.remote).Msg("connection limit reached; closing a connection in favor of a new one")
+	c.recordDelivery()
+	_ = c.Conn.Close()
 }
 
 // errorLog turns the lines of net/http into log events: what concerns the listener is a warning, what one client

@@ -44,6 +44,7 @@ type conn struct {
 	in      *bufio.Reader // reads socket
 	session session
 	pending *httpd.PendingConn
+	slot    *httpd.ConnSlot
 	reset   *earlyReset
 	spoke   bool    // the first request has begun
 	router  *router // nil unless requests may be relayed
@@ -83,7 +84,7 @@ type exchange struct {
 }
 
 // serveConn reads requests until draining ends, and abandons them when ctx ends.
-func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
+func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn, slot *httpd.ConnSlot) {
 	pending := s.cfg.Pools.Logins.Add(nc)
 	defer pending.Remove()
 	pending.Begin()
@@ -94,7 +95,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	}
 	ctx, identity, closed := httpd.WithConn(ctx)
 	defer closed()
-	c := &conn{s: s, nc: nc, pending: pending, reset: &reset}
+	c := &conn{s: s, nc: nc, pending: pending, slot: slot, reset: &reset}
 	c.session = session{caller: core.Caller{Conn: identity}, remoteAddr: nc.RemoteAddr(), encrypted: s.cfg.TLS.Enabled()}
 	if s.cfg.Relay != nil {
 		c.router = newRouter(c)
@@ -215,6 +216,7 @@ func (c *conn) awaitLevel() error {
 
 func (c *conn) writeResponses() {
 	for x := range c.queue {
+		c.slot.Begin()
 		err := c.contain(func() error {
 			resp, err := x.finish()
 			if resp == nil || err != nil {
@@ -226,6 +228,7 @@ func (c *conn) writeResponses() {
 			c.stopReading(err)
 			_ = c.nc.Close() // no later response may follow a missing one
 		}
+		c.slot.End()
 		c.reset.served(x.header)
 		c.release(x)
 		if !x.pipelined {

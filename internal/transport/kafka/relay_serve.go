@@ -60,13 +60,14 @@ func (s *Server) serveRelayed(nc net.Conn, client relayedClient) error {
 		return errors.New("its Kafka listener is not running")
 	}
 	defer run.conns.Done()
-	if !s.limit.Take() {
+	slot := s.admit(nc, net.TCPAddrFromAddrPort(client.Address))
+	if slot == nil {
 		return errTooManyConnections
 	}
-	defer s.limit.Leave()
+	defer slot.Leave()
 	ctx, identity, closed := httpd.WithConn(run.requests)
 	defer closed()
-	c := &conn{s: s, nc: nc, reset: new(earlyReset), session: client.session(identity)}
+	c := &conn{s: s, nc: nc, slot: slot, reset: new(earlyReset), session: client.session(identity)}
 	if g := s.cfg.Guard; g != nil {
 		if err := g.Authorizer.AdmitConn(c.session.caller); err != nil {
 			return err

@@ -125,21 +125,30 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 	run := &serving{requests: requests, draining: ctx}
 	s.setServing(run)
 	ingest.Accept(ln, ctx.Done(), log, func(nc net.Conn) {
-		if !s.limit.Take() {
+		slot := s.admit(nc, nc.RemoteAddr())
+		if slot == nil {
 			s.reject(nc, errTooManyConnections)
 			_ = nc.Close()
 			return
 		}
 		s.cfg.Metrics.connections.Inc()
 		run.conns.Go(func() {
-			s.serveConn(requests, ctx, nc)
+			s.serveConn(requests, ctx, nc, slot)
 			s.cfg.Metrics.connections.Dec()
-			s.limit.Leave()
+			slot.Leave()
 		})
 	})
 	s.setServing(nil)
 	ingest.Drain(&run.conns, s.cfg.DrainTimeout, log, abort)
 	log.Info().Msg("listener closed")
+}
+
+// admit counts a client's connection or tunnel, or returns nil at the limit.
+func (s *Server) admit(nc net.Conn, client net.Addr) *httpd.ConnSlot {
+	return s.limit.Admit(client, s.cfg.Guard == nil, func() {
+		s.reject(nc, errTooManyConnections)
+		_ = nc.Close()
+	})
 }
 
 func (s *Server) setServing(run *serving) {

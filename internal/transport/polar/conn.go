@@ -26,6 +26,7 @@ type conn struct {
 	s     *Server
 	nc    net.Conn
 	login *httpd.PendingConn
+	slot  *httpd.ConnSlot
 	ctx   context.Context // canceled when the server drains, which ends the reader's waits
 
 	// Owned by the reader.

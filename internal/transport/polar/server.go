@@ -63,6 +63,7 @@ type Server struct {
 	log      zerolog.Logger
 	counters *ingest.Counters
 	refused  prometheus.Counter
+	limit    *httpd.ConnLimit
 
 	ln net.Listener // set by Listen
 
@@ -82,6 +83,7 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg:      cfg,
 		log:      cfg.Logger.With().Str("component", "producing").Str("door", "binary").Logger(),
 		counters: ingest.NewCounters(cfg.Registerer, "binary"),
+		limit:    cfg.ConnLimit.Part(cfg.MaxConnections),
 		conns:    map[*conn]struct{}{},
 	}
 	with := metric.With(cfg.Registerer)
@@ -148,13 +150,19 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.conns) >= s.cfg.MaxConnections || !s.cfg.ConnLimit.Take() {
+	socket := nc
+	reject := func() {
 		s.refused.Inc()
-		_ = nc.Close()
+		_ = socket.Close()
+	}
+	slot := s.limit.Admit(nc.RemoteAddr(), s.cfg.Guard == nil, reject)
+	if slot == nil {
+		reject()
 		return nil
 	}
+	slot.Begin() // requests are not counted here, so only the share of its address can displace it
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	login := s.cfg.Pending.Add(nc)
 	login.Begin()
 	if s.cfg.TLS.Enabled() {
@@ -162,6 +170,7 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
 	}
 	c := newConn(ctx, s, nc)
 	c.login = login
+	c.slot = slot
 	s.conns[c] = struct{}{}
 	return c
 }
@@ -171,7 +180,7 @@ func (s *Server) leave(c *conn) {
 	defer s.mu.Unlock()
 	delete(s.conns, c)
 	c.login.Remove()
-	s.cfg.ConnLimit.Leave()
+	c.slot.Leave()
 }
 
 func (s *Server) each(do func(*conn)) {
