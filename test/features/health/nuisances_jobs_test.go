@@ -222,7 +222,7 @@ func readerAttachesAQueue() nuisance {
 	var response nodetest.Response
 	return nuisance{
 		name:  "reader-attaches-a-queue",
-		uses:  []string{usesDisk, ticksTopic},
+		uses:  []string{usesDisk, ticksTopic, usesAccounts},
 		setup: (*stage).withAccounts,
 		prepare: func(s *scene) {
 			s.addUser("reader")

@@ -58,6 +58,8 @@ const (
 	usesDisk   = "disk"   // it limits or fills a disk
 	usesQuorum = "quorum" // it stops, slows or cuts off a broker, so the others must be healthy
 	usesWorker = "worker" // it configures, stops or crashes goWorker
+
+	usesAccounts = "accounts" // it needs authentication on, or off
 )
 
 // nuisances returns new rows, whose closures may keep the state of one run.
