@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"time"
@@ -13,6 +14,8 @@ import (
 type Caller struct {
 	// Principal is the authenticated user. It is empty for an anonymous caller.
 	Principal string
+	// Host is the client's address if authentication is off, and otherwise empty. See Holder.
+	Host string
 	// Origin selects the ACLs that name a host, a certificate's subject or a user group.
 	Origin Origin
 	// Login holds the credentials that Principal came from, so that a change to the accounts can
@@ -33,6 +36,10 @@ type Caller struct {
 	// since. It is zero for other callers.
 	Received time.Time
 }
+
+// Holder returns whose share c uses of a pool that holds only connections and running requests. Without
+// authentication, that tells the clients apart.
+func (c *Caller) Holder() string { return cmp.Or(c.Principal, c.Host) }
 
 // BrokerCaller is the caller of a read that a broker makes for many clients, whom it authorizes itself.
 var BrokerCaller = Caller{Principal: Superuser}

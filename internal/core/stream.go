@@ -54,7 +54,6 @@ type StreamRequest struct {
 	Topic     topology.Topic
 	Encoding  Encoding      // must produce events
 	Heartbeat time.Duration // 0 means the broker's default
-	Holder    string        // whose share of the streams it uses; "" means the caller's principal
 
 	// Without a group.
 	Partitions []topology.Partition // ascending

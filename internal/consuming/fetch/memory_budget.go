@@ -32,7 +32,7 @@ import (
 //
 // Each principal has its own queues, and waits while a lighter principal does. Once the budget is
 // full, lighter principals continue in the reserve of fair.Allows, so that one principal's unread
-// responses do not stall the others.
+// responses do not stall the others. Without authentication, each client address is a principal.
 //
 // Reserving the worst case in advance was rejected: JSON can expand a record sixfold, so a handful
 // of ordinary polls would fill the budget.
@@ -160,12 +160,13 @@ func (m *Budget) yields(id queueID) bool {
 // Run calls build until it reports that it is done. build owns the reservation, and must have
 // released it when it reports that it lacked memory. Errors: ErrNoMemory and those of ctx.
 func (m *Budget) Run(ctx context.Context, build func(*Reservation) (done bool)) error {
-	res := &Reservation{budget: m, principal: core.CallerFrom(ctx).Principal}
+	caller := core.CallerFrom(ctx)
+	res := &Reservation{budget: m, principal: caller.Holder()}
 	if build(res) {
 		return nil
 	}
 	timeout := memoryWait
-	if core.CallerFrom(ctx).Via != nil {
+	if caller.Via != nil {
 		timeout = peerMemoryWait
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, ErrNoMemory)

@@ -159,7 +159,7 @@ func (st *parkedPolls) cancelAll() {
 
 // longPoll polls peer for up to wait. old reports that it resumed a parked poll.
 func (fw *Peers) longPoll(ctx context.Context, peer topology.Ordinal, ses *RoutedSession, q *leader.Query, wait time.Duration) (result peerResult, old bool, err error) {
-	p, old := fw.resumeOrStart(peer, ses, q, core.CallerFrom(ctx).Origin)
+	p, old := fw.resumeOrStart(peer, ses, q, core.CallerFrom(ctx))
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	select {
@@ -179,7 +179,7 @@ func (fw *Peers) longPoll(ctx context.Context, peer topology.Ordinal, ses *Route
 }
 
 // resumeOrStart resumes a matching parked poll or starts a new one.
-func (fw *Peers) resumeOrStart(peer topology.Ordinal, ses *RoutedSession, q *leader.Query, from core.Origin) (p *parkedPoll, old bool) {
+func (fw *Peers) resumeOrStart(peer topology.Ordinal, ses *RoutedSession, q *leader.Query, from core.Caller) (p *parkedPoll, old bool) {
 	key := parkKey(peer, q)
 	st := &ses.parked
 	st.mu.Lock()
@@ -191,7 +191,7 @@ func (fw *Peers) resumeOrStart(peer topology.Ordinal, ses *RoutedSession, q *lea
 		}
 		p.cancel() // the new poll also supersedes it at the peer
 	}
-	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.Owner, Origin: from}))
+	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.Owner, Host: from.Host, Origin: from.Origin}))
 	p = &parkedPoll{key: key, began: time.Now(), cancel: cancel, done: make(chan struct{}), sent: make(chan struct{}), waited: true}
 	st.byPeer[peer] = p
 	ask := *q

@@ -125,7 +125,7 @@ func New(cfg Config) (*Service, error) {
 
 // MemoryContended implements core.Fetcher.
 func (s *Service) MemoryContended(c core.Caller) bool {
-	return s.Reader.Memory.Blocks(c.Principal) || s.Proxied.Blocks(c.Principal)
+	return s.Reader.Memory.Blocks(c.Holder()) || s.Proxied.Blocks(c.Holder())
 }
 
 // WithBudget runs a repeatable request for records at a peer, within the budget for proxied responses.

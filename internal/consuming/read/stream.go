@@ -58,7 +58,7 @@ func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.Str
 		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); without a feed token, select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
-	holder := cmp.Or(q.Holder, c.Principal)
+	holder := c.Holder()
 	if s.streams.Reserve(holder, 1) != nil {
 		return nil, fmt.Errorf("%w (max-streams %d)", errTooManyStreams, s.cfg.Streams.Max)
 	}

@@ -76,7 +76,6 @@ func (a *API) readStreamRequest(w http.ResponseWriter, r *http.Request) (*core.S
 	if err := a.applyDecode(values, &q.Encoding); err != nil {
 		return nil, err
 	}
-	q.Holder = httpd.HolderOf(w, r, httpd.CallerOf(r).Principal)
 	q.MaySend = maySend
 	q.Unfiltered = q.Encoding
 	q.Filter, err = a.applyFilter(values, &q.Encoding)

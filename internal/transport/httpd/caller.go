@@ -31,6 +31,7 @@ func CallerOf(r *http.Request) core.Caller {
 	c.Via, _ = ctx.Value(peerKey{}).(*topology.Ordinal)
 	if conn := ConnOf(ctx); conn != nil {
 		c.Conn = conn
+		c.Host = conn.host
 	}
 	return c
 }

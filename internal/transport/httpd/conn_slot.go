@@ -42,7 +42,7 @@ type ConnSlot struct {
 // Only with byAddress does the connection displace another, or is displaced. That calls displace,
 // which must close it.
 func (r *ConnLimit) Admit(remote net.Addr, byAddress bool, displace func()) *ConnSlot {
-	slot := &ConnSlot{limit: r, addr: hostOf(remote.String()), displace: displace}
+	slot := &ConnSlot{limit: r, addr: HostOf(remote), displace: displace}
 	slot.lastUsed.Store(time.Now().UnixNano())
 	for reached := r.take(); reached != nil; reached = r.take() {
 		if !byAddress {
@@ -61,9 +61,9 @@ func (r *ConnLimit) Admit(remote net.Addr, byAddress bool, displace func()) *Con
 	return slot
 }
 
-// hostOf returns the zero Addr unless hostPort is an IP address and a port.
-func hostOf(hostPort string) netip.Addr {
-	addrPort, _ := netip.ParseAddrPort(hostPort)
+// HostOf returns the IP address of a client, or the zero Addr.
+func HostOf(remote net.Addr) netip.Addr {
+	addrPort, _ := netip.ParseAddrPort(remote.String())
 	return addrPort.Addr().Unmap()
 }
 

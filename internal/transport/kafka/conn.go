@@ -127,6 +127,9 @@ func (c *conn) serve(ctx, draining context.Context) {
 	c.reading, c.stopReading = context.WithCancelCause(draining)
 	context.AfterFunc(c.reading, func() { _ = nc.SetReadDeadline(time.Now()) })
 	c.session.caller.Draining = c.reading.Done()
+	if s.cfg.Guard == nil {
+		c.session.caller.Host = httpd.HostOf(c.session.remoteAddr).String()
+	}
 	c.session.login.guard, c.session.login.nc, c.session.login.disconnect = s.cfg.Guard, nc, c.stopReading
 
 	var writer sync.WaitGroup

@@ -43,7 +43,7 @@ func topicLoop() nuisance {
 		name: name,
 		start: func(s *scene) {
 			o.launch(s)
-			o.repeat(2, 200*time.Millisecond, func(loop, _ int) error {
+			o.repeat(2, 500*time.Millisecond, func(loop, _ int) error {
 				topic := fmt.Sprint(name, "-", loop)
 				return errors.Join(
 					o.request("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":3}`, topic)),

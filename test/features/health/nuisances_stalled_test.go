@@ -49,10 +49,19 @@ const stalledPerBroker = 24
 func unreadResponses(name string, request func(s *scene, topic string, loop int) (addr string, _ []byte)) nuisance {
 	o := new(offender)
 	deaf := new(deafHost)
+	// The bystanders' records are small, and a part of the budget is kept for those.
+	readsLargeRecord := func(p *process, broker int) error {
+		began := time.Now()
+		_, err := send(p.at(broker), "GET /v1/topic/"+name+"/partitions/1/records?offset=0", "")
+		if took := time.Since(began); err == nil && took > 5*time.Second/2 {
+			return fmt.Errorf("it has waited %v, for more than one stalled client", took)
+		}
+		return err
+	}
 	return nuisance{
 		name:  name,
 		flags: []string{"--read-memory-budget=8MiB"},
-		uses:  []string{usesDisk},
+		uses:  []string{usesDisk, usesAccounts},
 		setup: func(st *stage) { st.configure = append(st.configure, deaf.configure) },
 		prepare: func(s *scene) {
 			s.createTopicOf(name, 3)
@@ -67,8 +76,7 @@ func unreadResponses(name string, request func(s *scene, topic string, loop int)
 			deaf.process.Store(o.process)
 			o.repeat(stalledPerBroker*s.Size(), time.Second, func(loop, _ int) error { return o.sendAndWait(request(s, name, loop)) })
 		},
-		lasts: 15 * time.Second,
-		named: o.got(errDisconnected.Error()),
+		named: allOf(o.got(errDisconnected.Error()), admitsNewcomers(readsLargeRecord)),
 		cure:  o.stop,
 	}
 }
