@@ -90,6 +90,29 @@ func TestOldPollIsNotResumed(t *testing.T) {
 	})
 }
 
+// A late branch of the previous poll ends those of the current one, whose client must then ask again.
+func TestInterruptedPollEndsEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.Create("t", 3)
+		r.brokers[0].register("c", "g", earliest, "t")
+		done := make(chan reply)
+		go func() { done <- r.brokers[0].poll("c", "wait=20s", "ack=none") }()
+		synctest.Wait()
+
+		late := url.Values{"consumerId": {"c"}, "ack": {"none"}, sequenceParam: {"1"}}
+		request := httptest.NewRequestWithContext(httpd.WithPeer(t.Context(), 2), http.MethodPost, "/v1/consumer/poll?"+late.Encode(), nil)
+		r.brokers[1].h.ServeHTTP(httptest.NewRecorder(), request)
+		r.brokers[1].produce(topic, 1, "0")
+		began := time.Now()
+		response := <-done
+		if waited := time.Since(began); response.status != http.StatusNoContent || waited > time.Second {
+			t.Errorf("the poll has ended with %d after %v", response.status, waited)
+		}
+		r.brokers[0].want(r.brokers[0].poll("c", "wait=20s", "ack=none"), "t@0=0")
+	})
+}
+
 // A poll of another broker that comes late, behind a newer one, does not give back what that has delivered.
 func TestDelayedPollOfAnotherBroker(t *testing.T) {
 	r := newTestCluster(t)

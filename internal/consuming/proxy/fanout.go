@@ -29,6 +29,16 @@ func (b *branch) isUnreached() bool {
 	return !b.local && !b.records && (b.err != nil || b.remote.Outcome == core.PollNotLeader)
 }
 
+// isInterrupted reports whether another poll of the consumer has ended b at a peer.
+func (b *branch) isInterrupted() bool {
+	return !b.local && (errors.Is(b.err, context.Canceled) || b.remote.Outcome == core.PollSuperseded)
+}
+
+// interruptedWait is how long a poll goes on after a branch was interrupted. If the other poll is newer, it
+// supersedes this one meanwhile. But it may be a late branch of the consumer's previous poll, through another
+// broker. Nothing would then ask that peer for records until the wait ends.
+const interruptedWait = 500 * time.Millisecond
+
 // fanout runs one poll across brokers.
 type fanout struct {
 	px  *Poller
@@ -138,6 +148,7 @@ func (f *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branc
 			return first, false
 		}
 	}
+	request := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan branch)
@@ -167,6 +178,8 @@ func (f *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branc
 			cancel()
 		case b.local && (b.polled.LeadersChanged || b.polled.Outcome == core.PollDraining) && !best.records:
 			cancel()
+		case b.isInterrupted() && ctx.Err() == nil:
+			time.AfterFunc(interruptedWait, cancel)
 		}
 		unreached = unreached || b.isUnreached()
 		f.recordFailure(&b)
@@ -174,7 +187,9 @@ func (f *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branc
 			best = b
 		}
 	}
-	if !best.records && !best.local {
+	wasCutShort := errors.Is(best.err, context.Canceled) && request.Err() == nil
+	hasResult := best.records || best.local
+	if wasCutShort || !hasResult {
 		best = branch{local: true, polled: leader.Result{Outcome: core.PollEmpty}}
 	}
 	return best, unreached
