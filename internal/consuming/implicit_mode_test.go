@@ -159,7 +159,7 @@ func TestRegistrationErrorsGiveARemedy(t *testing.T) {
 		"register?consumerId=d&topic=t&from=5":      "earliest or latest",
 		"register?consumerId=d&topic=t&ackMode=yes": "explicit or implicit",
 		"register?consumerId=c&topic=t":             "billing",
-		"register?consumerId=d&topic=t":             "the limit is 1;",
+		"register?consumerId=d&topic=t":             "the limit is 1,",
 		"poll":                                      "only on its own connection",
 		"poll?consumerId=d":                         "only on its own connection",
 	} {

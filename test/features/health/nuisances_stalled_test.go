@@ -26,7 +26,7 @@ func stalledClientNuisances() []nuisance {
 	return []nuisance{
 		unreadResponses("unread-fetches", overHTTP("GET /v1/topic/$T/partitions/0/records?offset=0")),
 		unreadResponses("unread-feeds", overHTTP("GET /v1/topic/$T/stream?from=earliest")),
-		unreadResponses("unread-jobs", overHTTP("POST /v1/queues/$T/receive?topic=$T&lease=1s")),
+		unreadResponses("unread-jobs", overHTTP("POST /v1/queues/$T/receive?topic=$T&lease=1s&wait=30s")),
 		unreadResponses("unread-kafka-fetches", func(s *scene, topic string, loop int) (string, []byte) {
 			return s.kafkaAddr(loop), kafkaFrame(fetchOf(topic, 3))
 		}),
@@ -52,9 +52,9 @@ func unreadResponses(name string, request func(s *scene, topic string, loop int)
 	// The bystanders' records are small, and a part of the budget is kept for those.
 	readsLargeRecord := func(p *process, broker int) error {
 		began := time.Now()
-		_, err := send(p.at(broker), "GET /v1/topic/"+name+"/partitions/1/records?offset=0", "")
-		if took := time.Since(began); err == nil && took > 5*time.Second/2 {
-			return fmt.Errorf("it has waited %v, for more than one stalled client", took)
+		_, err := send(p.at(broker), "GET /v1/topic/"+name+"-other/partitions/0/records?offset=0", "")
+		if took := time.Since(began); err == nil && took > time.Second {
+			return fmt.Errorf("it has waited %v for stalled clients", took)
 		}
 		return err
 	}
@@ -64,6 +64,8 @@ func unreadResponses(name string, request func(s *scene, topic string, loop int)
 		uses:  []string{usesDisk, usesAccounts},
 		setup: func(st *stage) { st.configure = append(st.configure, deaf.configure) },
 		prepare: func(s *scene) {
+			s.do("POST /v1/topics", fmt.Sprintf(`{"name":"%s-other","partitions":1,"config":{"maxRecordBytes":100000}}`, name))
+			s.do("POST /v1/topic/"+name+"-other/messages", `"`+strings.Repeat("x", 70_000)+`"`)
 			s.createTopicOf(name, 3)
 			s.do("PUT /v1/queues/"+name, fmt.Sprintf(`{"topics":[%q],"maxDeliveries":0}`, name))
 			record := `"` + strings.Repeat("x", 400_000) + `"`
