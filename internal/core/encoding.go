@@ -20,6 +20,9 @@ type Encoding struct {
 	// Filter is the query that selects the records which New's encoder keeps, or empty. A service only
 	// passes it on, with a proxied request.
 	Filter string
+	// Keys, if set, lets a service leave out the records that match none of them as a search.Query.Key.
+	// The caller must still filter, because the service may keep any record.
+	Keys []string
 	// SendFile allows the response of a BatchEncoder to have Payload.Files.
 	SendFile bool
 	// ClientVerifies allows those files to be unverified, and a BatchRun to span several batches.

@@ -48,7 +48,11 @@ type FetchRequest struct {
 	Topic     topology.Topic
 	Partition topology.Partition
 	Start     Start
-	Encoding  Encoding
+	// With Encoding.Keys, the response has the first record and those that may match, also once they
+	// are decoded by a schema. The first record shows a search how far in time it has come.
+	Encoding Encoding
+	// Until is required with Encoding.Keys. The caller needs no record from this offset on.
+	Until topology.Offset
 }
 
 // FetchResult is the response to a FetchRequest.
@@ -56,6 +60,8 @@ type FetchResult struct {
 	Payload
 	Next    topology.Offset // where the next fetch continues
 	Damaged []LostRange
+	// Omitted counts the records that Encoding.Keys has left out. It is an estimate if offsets have gaps.
+	Omitted int64
 	// Proxied means that Payload is a peer's complete response. The log bounds are then unset.
 	Proxied bool
 	// HighWatermark is the end of the readable offsets, which an open transaction holds back.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -47,9 +48,12 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 	b := NewResponse(e)
 	work := b.Begin(mem)
 	sink := &eventSink{Response: b, work: work, topic: t}
+	sink.keys = rd.newKeyReader(work, e.Keys, e.NewDecoder != nil)
 	var failed error
 	for _, p := range ready {
-		if len(b.Bytes) >= capacity || ctx.Err() != nil {
+		// Skipped records add almost nothing to a response, so its size does not end a read by key.
+		hasSearchedEnough := sink.keys != nil && len(b.Bytes) > 0 && work.Exhausted()
+		if len(b.Bytes) >= capacity || hasSearchedEnough || ctx.Err() != nil {
 			break
 		}
 		if err := rd.readPartitionEvents(ctx, sink, p, min(share, capacity-len(b.Bytes)), leads); err != nil {
@@ -71,7 +75,14 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, b *eventSink, from co
 	t, p, work := b.topic, &b.at, b.work
 	log, led := t.Log(p.Partition), leads(p.Partition)
 	for len(b.Bytes) < b.end {
-		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(capacity, 128<<10), &Slot{})
+		var r Result
+		var err error
+		readBytes := min(capacity, 128<<10)
+		if b.keys == nil {
+			r, err = rd.Read(ctx, work, t, p.Partition, p.Next, readBytes, &Slot{})
+		} else {
+			r, err = b.keys.read(ctx, t, p.Partition, data.OffsetRange{From: p.Next, To: math.MaxInt64}, readBytes, &Slot{})
+		}
 		if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
 			if !led || !leads(p.Partition) {
 				return fmt.Errorf("read %s/%d at %d: %w", t.Name, p.Partition, p.Next, ErrGap)
@@ -109,6 +120,7 @@ type eventSink struct {
 	*Response
 	work  *Scratch
 	topic *topology.Topic
+	keys  *keyReader // nil without core.Encoding.Keys
 
 	at  core.PartitionPosition // passes only the offsets that an event reports
 	end int                    // of the partition's share in Bytes; the last record may extend past it

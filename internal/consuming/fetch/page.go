@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -73,6 +74,7 @@ func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topol
 		return nil, nil, err
 	}
 	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.start, HighWatermark: p.end, Withheld: p.withheld}
+	res.Omitted = p.omitted
 	for _, d := range p.damaged {
 		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
 	}
@@ -104,7 +106,12 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 	bounds := rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log))
 	p.start, p.end = bounds.Start, bounds.Stable
 	p.withheld = int64(bounds.HighWatermark - bounds.Stable)
-	for from := p.next; p.recordsLeft > 0 && p.bytesLeft > 0 && p.next < p.end; {
+	p.keys = rd.newKeyReader(work, q.Encoding.Keys, true)
+	p.until = math.MaxInt64
+	if p.keys != nil {
+		p.until = q.Until
+	}
+	for from := p.next; p.recordsLeft > 0 && p.bytesLeft > 0 && p.next < min(p.end, p.until); {
 		before := p.next
 		err := rd.extendPage(ctx, p, log)
 		if errors.Is(err, ErrPending) && p.next > from {
@@ -128,7 +135,8 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID) e
 		return err
 	}
 	defer turn.Release()
-	r, err := rd.Read(ctx, work, p.topic, p.partition, p.next, min(p.bytesLeft, ReadBytes), &turn)
+	r, err := rd.readForPage(ctx, p, &turn)
+	p.omitted += r.Omitted
 	if _, whole := p.Encoder.(core.BatchEncoder); whole && p.resolved && err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < p.next {
 		r.Batches, err = work.trimFirst(r.Batches, p.next)
 	}
@@ -157,6 +165,18 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID) e
 	return nil
 }
 
+// readForPage reads the next batches that p needs.
+func (rd *Reader) readForPage(ctx context.Context, p *page, turn *Slot) (Result, error) {
+	switch {
+	case p.keys == nil:
+		return rd.Read(ctx, p.work, p.topic, p.partition, p.next, min(p.bytesLeft, ReadBytes), turn)
+	case p.count == 0: // only the first record is needed whatever its key
+		return rd.Read(ctx, p.work, p.topic, p.partition, p.next, 1, turn)
+	}
+	unread := data.OffsetRange{From: p.next, To: min(p.end, p.until)}
+	return p.keys.read(ctx, p.topic, p.partition, unread, min(p.bytesLeft, stretchBytes), turn)
+}
+
 // page is a fetch response under construction. Its first record or batch is limited only by memory.
 type page struct {
 	*Response
@@ -174,6 +194,10 @@ type page struct {
 	work        *Scratch
 	bytesLeft   int
 	recordsLeft int
+
+	keys    *keyReader      // nil without core.Encoding.Keys
+	until   topology.Offset // see core.FetchRequest.Until
+	omitted int64           // records that have other keys
 }
 
 // SkipCorrupt implements Sink.
@@ -181,6 +205,14 @@ func (p *page) SkipCorrupt(r data.OffsetRange) { p.damaged = append(p.damaged, r
 
 // TakeRecords implements Sink.
 func (p *page) TakeRecords(h *recordbatch.Header, records []recordbatch.Record) (n int, more bool) {
+	if records[0].Offset >= p.until {
+		p.next = p.until
+		return 0, false
+	}
+	if p.keys != nil && p.count > 0 && !p.keys.mayMatch(&records[0]) {
+		p.omitted++
+		return 1, true
+	}
 	if p.exceeds(1, 0) || !p.work.ApplySchemas(p.topic.Name, records, 0) {
 		return 0, false
 	}

@@ -51,8 +51,9 @@ type Config struct {
 
 // Reader reads committed records into responses. It is safe for concurrent use.
 type Reader struct {
-	Memory  *Budget
-	CatchUp Semaphore
+	Memory     *Budget
+	CatchUp    Semaphore
+	KeyFilters *KeyFilters
 
 	cfg           Config
 	cache         remoteCache
@@ -88,6 +89,7 @@ func NewReader(cfg Config) *Reader {
 		cfg:     cfg,
 		reading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
 
+		KeyFilters:    newKeyFilters(cfg.Memory / 4),
 		sharedReading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
 		watches:       watchSet{open: map[*Watch]struct{}{}, byLog: map[topology.LogID][]watcher{}},
 	}
@@ -106,6 +108,7 @@ func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, layout topolo
 // ForgetTopic drops what rd knows of a deleted topic and wakes its readers.
 func (rd *Reader) ForgetTopic(topic uuid.UUID) {
 	rd.WakeAll()
+	rd.KeyFilters.forgetTopic(topic)
 	for log := range rd.settled.Range {
 		if log.(topology.LogID).Topic == topic {
 			rd.settled.Delete(log)
@@ -202,7 +205,8 @@ type Result struct {
 	data.ReadResult
 	committed.Filtered
 	Remote   bool
-	Archived bool // markers and aborted batches have become empty batches (A1)
+	Archived bool  // markers and aborted batches have become empty batches (A1)
+	Omitted  int64 // records that a read by key has skipped
 }
 
 // read is like Logs.Read, but fetches missing (P2), damaged or unreadable ranges from other replicas. It

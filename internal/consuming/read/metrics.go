@@ -30,6 +30,7 @@ func newMetrics(r prometheus.Registerer, s *Service) metrics {
 		func() int64 { return local.Used() + s.Proxied.Used() })
 	gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.",
 		func() int64 { return local.Queued() + s.Proxied.Queued() })
+	gauge("key_filter_bytes", "Memory of the filters that let streams and searches skip the records of other keys.", s.Reader.KeyFilters.Bytes)
 	return metrics{
 		records:       with.Counter("skein_consume_records_total", "Records delivered to groups, including redeliveries."),
 		recordBytes:   with.Counter("skein_consume_record_bytes_total", "Bytes of records delivered to groups, before response encoding."),

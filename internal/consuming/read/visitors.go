@@ -73,7 +73,7 @@ func (v *visitor) exit() {
 	}
 }
 
-// inTurn calls read once no other stream of v is reading. A key's filter scans the whole topic, so a
+// inTurn calls read once no other stream of v is reading. A read by key may scan the whole topic, so a
 // visitor could otherwise fill the readers of several brokers. read must wait neither for new records
 // nor for a client.
 func (v *visitor) inTurn(ctx context.Context, read func() error) error {

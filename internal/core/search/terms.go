@@ -13,13 +13,16 @@ import (
 // Terms returns one term for Query.Key, and one for each of Query.Headers.
 func (m *Matcher) Terms() (terms []string) {
 	if m.query.Key != "" {
-		terms = append(terms, string(appendFolded(nil, "="+m.query.Key)))
+		terms = append(terms, KeyTerm(m.query.Key))
 	}
 	for _, text := range m.query.Headers {
 		terms = append(terms, string(appendFolded(nil, text)))
 	}
 	return terms
 }
+
+// KeyTerm returns the term of a Query.Key.
+func KeyTerm(key string) string { return string(appendFolded(nil, "="+key)) }
 
 // RecordTerms lists the terms of records. It holds scratch space, and is not safe for concurrent use.
 type RecordTerms struct {
@@ -29,19 +32,24 @@ type RecordTerms struct {
 
 // Each calls visit with each term of r, possibly more than once. A term is valid during its call.
 func (t *RecordTerms) Each(r *recordbatch.Record, visit func(term []byte)) {
-	t.visitHeader("", r.Key, visit)
-	if t.keys.unescape(r.Key) {
-		t.visitHeader("", t.keys.unescaped, visit)
-	}
+	t.EachOfKey(r.Key, visit)
 	for _, h := range r.Headers {
-		t.visitHeader(h.Key, h.Value, visit)
+		t.term = appendFolded(t.term[:0], h.Key)
+		visit(t.term)
+		t.visitValue(h.Key, h.Value, visit)
 	}
 }
 
-func (t *RecordTerms) visitHeader(name string, value []byte, visit func(term []byte)) {
-	prefix := appendFolded(t.term[:0], name)
-	visit(prefix)
-	prefix = append(prefix, '=')
+// EachOfKey is Each for the terms that KeyTerm can return.
+func (t *RecordTerms) EachOfKey(key []byte, visit func(term []byte)) {
+	t.visitValue("", key, visit)
+	if t.keys.unescape(key) {
+		t.visitValue("", t.keys.unescaped, visit)
+	}
+}
+
+func (t *RecordTerms) visitValue(name string, value []byte, visit func(term []byte)) {
+	prefix := append(appendFolded(t.term[:0], name), '=')
 	t.term = appendFolded(prefix, value)
 	visit(t.term)
 	if IsBinary(value) {

@@ -14,6 +14,7 @@ import (
 type Typed struct {
 	timeAndField *Matcher
 	texts        [][]*Matcher // for each text, one for each reading
+	keys         []string     // the readings of Query.Key
 	conditions   []string
 }
 
@@ -23,7 +24,8 @@ func NewTyped(q Query) (*Typed, error) {
 		return nil, err
 	}
 	t := &Typed{timeAndField: compile(Query{Field: q.Field, Since: q.Since, Until: q.Until})}
-	t.addText("the key is", keyReadings(q.Key), func(text string) Query { return Query{Key: text} })
+	t.keys = keyReadings(q.Key)
+	t.addText("the key is", t.keys, func(text string) Query { return Query{Key: text} })
 	for _, header := range q.Headers {
 		t.addText("a header is", headerReadings(header), func(text string) Query { return Query{Headers: []string{text}} })
 	}
@@ -65,6 +67,9 @@ func (t *Typed) Match(r *recordbatch.Record) bool {
 	}
 	return t.timeAndField.Match(r)
 }
+
+// Keys returns the values of Query.Key of which a record must match one, or nil if any key can match.
+func (t *Typed) Keys() []string { return t.keys }
 
 // String says how the query was read. It is empty without any condition.
 func (t *Typed) String() string { return strings.Join(t.conditions, ", and ") }

@@ -39,6 +39,7 @@ func (a *API) applyFilter(q url.Values, e *core.Encoding) (core.RecordFilter, er
 		return nil, fmt.Errorf("%w filter: %w", topology.ErrInvalid, err)
 	}
 	e.New = codec.FilterEvents(query)
+	e.Keys = keys
 	e.Filter = url.Values{"key": keys, "header": headers}.Encode()
 	return filter, nil
 }

@@ -33,6 +33,7 @@ var commonSteps = []step{
 	{"stall briefly", stallBriefly},
 	{"stall", stall},
 	{"throttle", throttle},
+	{"read history", readHistory},
 	{"grow", grow},
 	{"transact", transact},
 	{"expire", expire},

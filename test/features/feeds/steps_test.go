@@ -69,6 +69,35 @@ func dropConnections(w *world, t *topic) {
 	}
 }
 
+// readHistory buries the keys under those of other users, and reads them from the start at every
+// broker. The second round finds the filters that the first has left.
+func readHistory(w *world, t *topic) {
+	for range 2 {
+		for range 4 {
+			resume := w.pauseWrites()
+			records := make([]*record, 150)
+			partition := w.rng.IntN(len(t.logs))
+			for i := range records {
+				records[i] = w.newRecord(w.rng, t, partition, 0)
+				if w.rng.IntN(100) > 0 {
+					records[i].key = fmt.Sprint("user", records[i].serial)
+				}
+			}
+			w.produce(t, records)
+			resume()
+		}
+		var opened []*stream
+		for _, b := range w.reachable() {
+			r := w.randomRequest(w.randomView(t))
+			r.filter = filter{key: new(pick(w.rng, keyFilters))}
+			r.fromEarliest = true
+			opened = append(opened, w.open(r, b))
+		}
+		w.settle()
+		w.closeStreams(opened)
+	}
+}
+
 // openVictims adds three streams to a crowd, and waits until they have joined it. A flood for the
 // first also reaches the second, which has no filter.
 func (w *world) openVictims(t *topic, user string) (victims []*stream) {
