@@ -152,7 +152,7 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 		next = append(next, "start", formatCursor(spans, startOf))
 	}
 	if s.filter != nil {
-		v.Search = &progress{Scanned: scanned + s.scanned, Found: found + int64(len(s.rows)), AtLimit: s.scanned == s.maxRecords}
+		v.Search = &progress{Scanned: scanned + s.scanned, Found: found + int64(len(s.rows)), AtLimit: s.scanned >= s.maxRecords}
 		v.Search.Total = v.Search.Scanned + v.Unread
 		next = append(next, "scanned", v.Search.Scanned, "found", v.Search.Found, "fit", v.Reading.fit)
 		v.Search.HasGaps = v.Damaged || v.Undecoded || r.Form.Has("gaps")

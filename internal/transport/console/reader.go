@@ -41,6 +41,7 @@ type fetched struct {
 	records          []recordbatch.Record
 	start, end, next topology.Offset
 	withheld         int64 // offsets from end on, by an open transaction
+	omitted          int64 // records that were left out because of their keys
 }
 
 func newReader(r *request, topic string) (*reader, error) {
@@ -57,12 +58,17 @@ func (rd *reader) fork(ctx context.Context) *reader {
 
 func fromOffset(o topology.Offset) core.Start { return core.Start{Kind: core.FromOffset, Offset: o} }
 
-// fetch reads once. It sleeps through short delays from the caller's quota, so that a search slows down
-// rather than fails.
-func (rd *reader) fetch(p topology.Partition, start core.Start, limits core.FetchLimits) (res fetched, _ error) {
+// fetch reads once, whatever the records' keys.
+func (rd *reader) fetch(p topology.Partition, start core.Start, limits core.FetchLimits) (fetched, error) {
+	return rd.send(core.FetchRequest{Partition: p, Start: start, FetchLimits: limits}, nil)
+}
+
+// send completes and runs a fetch, which may leave out records that have none of the given keys. It sleeps
+// through short delays from the caller's quota, so that a search slows down rather than fails.
+func (rd *reader) send(req core.FetchRequest, keys []string) (res fetched, _ error) {
+	req.Topic = rd.topic
 	// A local read is not encoded at all. The media type applies to one that is proxied to the leader.
-	req := core.FetchRequest{Topic: rd.topic, Partition: p, Start: start, FetchLimits: limits}
-	req.Encoding = core.Encoding{MediaType: codec.JSONType, New: func(*core.Buffer) core.Encoder {
+	req.Encoding = core.Encoding{MediaType: codec.JSONType, Keys: keys, New: func(*core.Buffer) core.Encoder {
 		rd.records, rd.arena = rd.records[:0], rd.arena[:0]
 		return collector{rd}
 	}}
@@ -70,9 +76,10 @@ func (rd *reader) fetch(p topology.Partition, start core.Start, limits core.Fetc
 		rd.damaged = rd.damaged || len(result.Damaged) > 0
 		if result.Proxied {
 			res, err = parseFetched(slices.Concat(result.Parts...))
+			res.omitted = result.Omitted
 			return result.Len(), err
 		}
-		res = fetched{rd.records, result.LogStart, result.HighWatermark, result.Next, result.Withheld}
+		res = fetched{rd.records, result.LogStart, result.HighWatermark, result.Next, result.Withheld, result.Omitted}
 		return len(rd.arena), nil
 	}
 	for {
@@ -156,8 +163,9 @@ func errReplicating(p topology.Partition) error {
 }
 
 // read fetches from the start of sp, and returns only the records within it.
-func (rd *reader) read(sp span, maxRecords topology.Offset, maxBytes int) (fetched, error) {
-	res, err := rd.fetch(sp.partition, fromOffset(sp.from), core.FetchLimits{MaxBytes: maxBytes, MaxRecords: int(min(sp.to-sp.from, maxRecords, math.MaxInt32))})
+func (rd *reader) read(sp span, keys []string, maxRecords topology.Offset, maxBytes int) (fetched, error) {
+	limits := core.FetchLimits{MaxBytes: maxBytes, MaxRecords: int(min(sp.to-sp.from, maxRecords, math.MaxInt32))}
+	res, err := rd.send(core.FetchRequest{Partition: sp.partition, Start: fromOffset(sp.from), Until: sp.to, FetchLimits: limits}, keys)
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok && out.Start > sp.from { // overtaken by retention
 		return fetched{next: min(out.Start, sp.to)}, nil
 	}

@@ -29,6 +29,8 @@ type span struct {
 
 func (s span) unread() bool { return s.from < s.to }
 
+func (s span) offsets() topology.Offset { return s.to - s.from }
+
 // A scan merges partitions by timestamp and collects the matching records.
 //
 //  1. Each partition reads ahead by one window, and keeps an entry for each record.
@@ -36,7 +38,8 @@ func (s span) unread() bool { return s.from < s.to }
 //  3. It stops when the page or the step is full. The spans are then the cursor of the next step.
 //
 // Merging all records rather than only the matches keeps the partitions level in time. A match can
-// therefore be shown at once, without waiting for the next match of every other partition.
+// therefore be shown at once, without waiting for the next match of every other partition. A
+// search by key gets only the first record of each window and the likely matches, which suffices for that.
 type scan struct {
 	*reader
 	decoder     decoder
@@ -46,7 +49,7 @@ type scan struct {
 	maxRecords  int64
 
 	rows     []record
-	scanned  int64 // records consumed
+	scanned  int64 // records consumed or omitted
 	withheld int64 // offsets that the spans lack because of open transactions
 
 	// failed holds the partitions that an outage keeps from being read. The scan leaves their spans
@@ -91,6 +94,7 @@ type source struct {
 	rest    span            // what remains after them
 	window  topology.Offset // records going forwards, offsets going backwards
 	shrunk  bool            // a window was too large for one fetch
+	density float64         // omitted records per offset between the entries
 }
 
 type entry struct {
@@ -155,13 +159,15 @@ func (s *scan) precedes(a, b *source) bool {
 }
 
 func (s *scan) consume(src *source) (cost int) {
-	e := src.entries[0]
+	e, before := src.entries[0], src.offsets()
 	if src.entries = src.entries[1:]; len(src.entries) == 0 {
 		*src.span = src.rest
 	} else {
 		*src.span = s.after(*src.span, e.offset)
 	}
-	if s.scanned++; e.row != nil {
+	between := before - src.offsets() - 1
+	s.scanned += 1 + int64(math.Round(src.density*float64(between)))
+	if e.row != nil {
 		s.rows = append(s.rows, *e.row)
 	}
 	return e.cost
@@ -184,7 +190,11 @@ func (s *scan) readAhead(src *source, maxBytes int) error {
 	if s.newestFirst {
 		window.from = src.to - min(src.window, src.to-src.from)
 	}
-	res, err := s.read(window, src.window, maxBytes)
+	var keys []string
+	if s.filter != nil {
+		keys = s.filter.Keys()
+	}
+	res, err := s.read(window, keys, src.window, maxBytes)
 	switch {
 	case err != nil:
 		return err
@@ -197,6 +207,8 @@ func (s *scan) readAhead(src *source, maxBytes int) error {
 		src.rest = s.after(*src.span, window.from)
 		slices.Reverse(res.records)
 	}
+	between := int64(res.next-window.from) - int64(len(res.records))
+	src.density = float64(res.omitted) / float64(max(1, between))
 	bytes, wanted := 0, s.maxRows-len(s.rows)
 	src.entries = make([]entry, 0, len(res.records))
 	s.decoder.decodeAll(s.r.ctx, s.topic.Name, res.records, func(rec *decodedRecord) bool {
@@ -214,6 +226,8 @@ func (s *scan) readAhead(src *source, maxBytes int) error {
 	growth := topology.Offset(1)
 	if len(src.entries) == 0 { // a gap, as from compaction
 		*src.span, growth = src.rest, 16
+	} else if res.omitted > 16*int64(len(res.records)) && !src.shrunk {
+		growth = 16
 	} else if 2*bytes <= maxBytes && !src.shrunk || 16*bytes <= maxBytes {
 		growth = 2
 	}

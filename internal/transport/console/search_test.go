@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -86,6 +87,47 @@ func TestFilters(t *testing.T) {
 	v.want("GET /ui/topic?topic=t&from=time&time=2024-12-22&limit=1", 200, "time=2024-12-22T00")
 }
 
+// A search by key omits most records. Five brokers make it read both locally and through a peer.
+func TestSearchByKeyFindsAndCountsAllRecords(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		const partitions, records = 6, 12_000
+		c := nodetest.StartCluster(t, 5)
+		b := c.Broker(0)
+		b.Create("t", partitions)
+		random, began := rand.New(rand.NewPCG(1, 2)), time.Now().Add(-time.Hour)
+		var logs [partitions][]client.Record
+		var want []string
+		for i := range records {
+			r := client.Record{Timestamp: began.Add(time.Duration(i) * time.Millisecond), Key: fmt.Append(nil, "user", i), Value: fmt.Append(nil, "v", i)}
+			if isRare := i < records/4 || random.IntN(10) == 0; isRare && random.IntN(50) == 0 {
+				r.Key = []byte([]string{"ann", `"ann"`, `"\u0061nn"`}[i%3])
+				want = append(want, string(r.Value))
+			}
+			p := random.IntN(partitions)
+			logs[p] = append(logs[p], r)
+		}
+		for p, log := range logs {
+			for batch := range slices.Chunk(log, 200) {
+				b.Add("t", p, batch...)
+			}
+		}
+		for _, from := range []string{"newest", "oldest", "newest"} {
+			got, _ := visitAt(t, c, 0).collect("/ui/topic?topic=t&key=ann&from="+from, shownValue)
+			if from == "newest" {
+				slices.Reverse(got)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("from %s: got %v, want %v", from, got, want)
+			}
+			visitAt(t, c, 0).want("GET /ui/topic?topic=t&key=user7777&from="+from, 200, "Found 1 in 12,000 records")
+		}
+		if b.Metric("skein_consume_key_filter_bytes") == 0 {
+			t.Error("the searches have used no filters")
+		}
+	})
+}
+
 func TestSearchStepIsBounded(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t)
@@ -95,7 +137,7 @@ func TestSearchStepIsBounded(t *testing.T) {
 		b.Add("t", p, slices.Repeat([]client.Record{{Value: bytes.Repeat([]byte("x"), size)}}, each)...)
 	}
 	for _, from := range []string{"newest", "oldest"} {
-		page := visit(t, b).want("GET /ui/topic?topic=t&key=k&from="+from, 200, "Searching…")
+		page := visit(t, b).want("GET /ui/topic?topic=t&q=k&from="+from, 200, "Searching…")
 		scanned, _ := strconv.Atoi(regexp.MustCompile(`Found 0 in (\d+)`).FindStringSubmatch(page)[1])
 		if scanned == 0 || scanned*size > 32<<20 || !strings.Contains(page, "No matches so far") {
 			t.Errorf("from %s: one step scanned %d records, want some and at most 32 MiB", from, scanned)

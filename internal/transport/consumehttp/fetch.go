@@ -50,10 +50,16 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 	if err := a.applyDecode(q, &req.Encoding); err != nil {
 		return err
 	}
+	if err := applyPeerKeys(httpd.CallerOf(r), q, &req); err != nil {
+		return err
+	}
 	return unlessCanceled(r, a.cfg.Fetcher.Fetch(r.Context(), httpd.CallerOf(r), req, func(res *core.FetchResult) (int, error) {
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")
 		h.Set(nextHeader, strconv.FormatInt(int64(res.Next), 10))
+		if res.Omitted > 0 {
+			h.Set(omittedHeader, strconv.FormatInt(res.Omitted, 10))
+		}
 		for _, lost := range res.Damaged {
 			h.Add(damagedHeader, lost.String())
 		}
@@ -62,6 +68,28 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 		}
 		return a.WriteRecords(w, r, res.Payload)
 	}))
+}
+
+// A broker that proxies a search by key adds these to its fetch. A peer that ignores them returns all
+// records, which is also correct.
+const (
+	keysParam     = "anyKey"        // see core.Encoding.Keys
+	untilParam    = "until"         // see core.FetchRequest.Until
+	omittedHeader = "Skein-Omitted" // see core.FetchResult.Omitted
+)
+
+// applyPeerKeys applies those parameters if c is a peer.
+func applyPeerKeys(c core.Caller, q url.Values, r *core.FetchRequest) error {
+	if c.Via == nil || !q.Has(keysParam) {
+		return nil
+	}
+	until, err := strconv.ParseUint(q.Get(untilParam), 10, 63)
+	if err != nil {
+		return fmt.Errorf("%w %s: must be an offset", topology.ErrInvalid, untilParam)
+	}
+	r.Encoding.Keys = q[keysParam]
+	r.Until = topology.Offset(until)
+	return nil
 }
 
 func parseFetch(q url.Values) (r core.FetchRequest, err error) {

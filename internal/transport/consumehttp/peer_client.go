@@ -112,6 +112,10 @@ func (c PeerClient) Fetch(ctx context.Context, to topology.Ordinal, r core.Fetch
 	encodeStart(q, r.Start)
 	encodeDecode(q, r.Encoding)
 	q.Set(topicIDParam, r.Topic.ID.String()) // the peer may know a newer topic of this name
+	if len(r.Encoding.Keys) > 0 {
+		q[keysParam] = r.Encoding.Keys
+		q.Set(untilParam, strconv.FormatInt(int64(r.Until), 10))
+	}
 	path := fmt.Sprintf("/v1/topic/%s/partitions/%d/records", r.Topic.Name, r.Partition)
 	a, err := c.roundTrip(ctx, to, http.MethodGet, path, q, accepting(r.Encoding.MediaType), nil, reserve)
 	if err != nil {
@@ -121,7 +125,8 @@ func (c PeerClient) Fetch(ctx context.Context, to topology.Ordinal, r core.Fetch
 		return core.FetchResult{}, a
 	}
 	next, err := strconv.ParseInt(a.header.Get(nextHeader), 10, 64)
-	return core.FetchResult{Payload: a.payload(), Next: topology.Offset(next), Damaged: parseLost(a.header), Proxied: true}, err
+	omitted, _ := strconv.ParseInt(a.header.Get(omittedHeader), 10, 64) // absent if there are none
+	return core.FetchResult{Payload: a.payload(), Next: topology.Offset(next), Omitted: omitted, Damaged: parseLost(a.header), Proxied: true}, err
 }
 
 // ListOffsets asks a peer where a stream starts. On this route, FromEnd always means the very end.
