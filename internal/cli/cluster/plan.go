@@ -147,8 +147,8 @@ func describePlan(p *upkeep.Plan) string {
 		fmt.Fprintln(out, "No consumer group is affected.")
 	}
 	for _, t := range p.NarrowTopics {
-		fmt.Fprintf(out, "Topic %s gets %s a second, but has only %s, so some brokers lead none of it. 'broker topics config --partitions' adds more.\n",
-			t.Topic, units.Count(t.RecordsPerSecond, "record"), units.Count(t.Partitions, "partition"))
+		fmt.Fprintf(out, "Topic %s gets %s a second, but has only %s. The busiest broker leads %d, as it would in a cluster of %d. 'broker topics config --partitions' adds more.\n",
+			t.Topic, units.Count(t.RecordsPerSecond, "record"), units.Count(t.Partitions, "partition"), t.MostLed, t.UsableBrokers)
 	}
 	return out.String()
 }

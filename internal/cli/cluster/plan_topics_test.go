@@ -68,6 +68,14 @@ func TestPlanNamesBusyTopicsWithFewPartitions(t *testing.T) {
 		if lines := topicLines(3); len(lines) > 0 {
 			t.Errorf("for three brokers: %q", lines)
 		}
+		const stuck = "Topic orders gets 10 records a second, but has only 12 partitions. The busiest broker leads 2, as it would in a cluster of 6."
+		for brokers := 6; brokers <= 12; brokers++ {
+			text := strings.Join(topicLines(brokers), "")
+			isStuck := 6 < brokers && brokers < 12
+			if strings.Contains(text, stuck) != isStuck || strings.Contains(text, "orders") != isStuck {
+				t.Errorf("for %d brokers: %q", brokers, text)
+			}
+		}
 		time.Sleep(topology.RateWindow + time.Second)
 		if lines := topicLines(4); len(lines) > 0 {
 			t.Errorf("after an idle minute: %q", lines)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -14,17 +15,20 @@ const (
 	busyRecordsPerSecond = 1
 )
 
-// NarrowTopic is a busy topic with fewer partitions than brokers, so that some brokers lead none of it.
+// NarrowTopic is a busy topic whose busiest leader would have no more partitions in a smaller cluster.
 type NarrowTopic struct {
 	Topic            string `json:"topic"`
 	Partitions       int    `json:"partitions"`
 	RecordsPerSecond int64  `json:"recordsPerSecond"`
+	MostLed          int    `json:"mostLed"`       // partitions at the broker that leads the most
+	UsableBrokers    int    `json:"usableBrokers"` // that suffice if each leads so many
 }
 
-// narrowTopics returns the busy topics that cannot use n brokers, busiest first.
-func (all holders) narrowTopics(n int) (list []NarrowTopic) {
+// narrowTopics returns the busy topics that cannot use all brokers of a placement, busiest first.
+func (all holders) narrowTopics(target *placement.Placement) (list []NarrowTopic) {
 	recent := map[string]int64{}
 	partitions := map[string]int{}
+	layouts := map[string]topology.Layout{}
 	var total int64
 	for _, replicas := range all {
 		var best topology.Holding // a replica that lags or is being copied has fewer recent records
@@ -38,17 +42,33 @@ func (all holders) narrowTopics(n int) (list []NarrowTopic) {
 		}
 		recent[best.Name] += best.Recent
 		partitions[best.Name] = max(partitions[best.Name], best.TopicPartitions)
+		layouts[best.Name] = best.Layout
 		total += best.Recent
 	}
 	for name, records := range recent {
 		rate := records / int64(topology.RateWindow.Seconds())
 		isBusy := rate >= busyRecordsPerSecond && records >= total/busyShareDivisor
-		if isBusy && partitions[name] < n {
-			list = append(list, NarrowTopic{Topic: name, Partitions: partitions[name], RecordsPerSecond: rate})
+		if !isBusy {
+			continue
+		}
+		t := NarrowTopic{Topic: name, Partitions: partitions[name], RecordsPerSecond: rate}
+		t.MostLed = mostLed(target, layouts[name], t.Partitions)
+		t.UsableBrokers = (t.Partitions + t.MostLed - 1) / t.MostLed
+		if t.UsableBrokers < target.Size() {
+			list = append(list, t)
 		}
 	}
 	slices.SortFunc(list, func(a, b NarrowTopic) int {
 		return cmp.Or(cmp.Compare(b.RecordsPerSecond, a.RecordsPerSecond), cmp.Compare(a.Topic, b.Topic))
 	})
 	return list
+}
+
+// mostLed returns the most partitions of a topic that one broker leads, and at least 1.
+func mostLed(target *placement.Placement, layout topology.Layout, partitions int) int {
+	led := make([]int, target.Size())
+	for p := range topology.Partition(partitions) {
+		led[target.At(layout.Token(p)).Leader()]++
+	}
+	return max(1, slices.Max(led))
 }

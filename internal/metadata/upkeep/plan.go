@@ -121,7 +121,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 		p.Copies = append(p.Copies, Copy{Broker: o, Bytes: fetches[o]})
 	}
 	p.checkSpace(&v, expired)
-	p.NarrowTopics = all.narrowTopics(n)
+	p.NarrowTopics = all.narrowTopics(target)
 	p.pauses(&v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From != m.To && m.Contains(at) })
 	})
