@@ -18,6 +18,9 @@ const (
 	reasonTopicChanged    = "topic-changed"
 
 	brokersPath = "/v1/brokers"
+
+	// maxObservedTopics bounds the ids that are kept only for a warning. No cluster has more topics.
+	maxObservedTopics = 20_000
 )
 
 var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
@@ -102,6 +105,9 @@ func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*r
 func (c *Client) observeTopic(name, id string) error {
 	c.identity.mu.Lock()
 	old := c.identity.topics[name]
+	if !c.cfg.PinTopics && len(c.identity.topics) > maxObservedTopics {
+		clear(c.identity.topics)
+	}
 	if old == "" || !c.cfg.PinTopics {
 		c.identity.topics[name] = id
 	}

@@ -106,7 +106,6 @@ func (cfg *ProducerConfig) validate() error {
 type Producer struct {
 	c      *Client
 	cfg    ProducerConfig
-	id     int64 // the producer ID in batch headers
 	slots  chan struct{}
 	ctx    context.Context // canceled by Close or with the client; pending sends then fail
 	cancel context.CancelFunc
@@ -116,6 +115,7 @@ type Producer struct {
 	mu           sync.Mutex
 	closed       bool // guarded by mu, like the fields below
 	topics       map[string]*producerTopic
+	swept        time.Time // when forgetUnusedTopics last ran
 	buffer       bufferLimit
 	changed      chan struct{} // closed when records complete; nil if nobody waits
 	flushes      int           // running flushes, which suspend Linger
@@ -129,7 +129,7 @@ func (c *Client) Producer(cfg ProducerConfig) (*Producer, error) {
 		return nil, err
 	}
 	p := &Producer{
-		c: c, cfg: cfg, id: newProducerID(),
+		c: c, cfg: cfg,
 		slots:  make(chan struct{}, cfg.MaxRequests),
 		done:   make(chan struct{}),
 		topics: map[string]*producerTopic{},

@@ -39,7 +39,7 @@ type partitionQueue struct {
 }
 
 func newPartitionQueue(t *producerTopic, partition int32) *partitionQueue {
-	q := &partitionQueue{p: t.p, topic: t, partition: partition, producer: t.p.id}
+	q := &partitionQueue{p: t.p, topic: t, partition: partition, producer: t.id}
 	if t.p.cfg.Compression == Zstd {
 		q.compression = &t.compression
 	}

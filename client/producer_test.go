@@ -551,6 +551,54 @@ func TestSequencesAndEpochsDoNotRunOut(t *testing.T) {
 	}
 }
 
+func TestProducerForgetsUnusedTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, client := newBubbleFake(t)
+		p, err := client.Producer(ProducerConfig{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		send := func(topic string) {
+			if _, err := p.Send(t.Context(), Record{Topic: topic}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.create("lasting", 1)
+		for day := range 10 {
+			topic := fmt.Sprint("day-", day)
+			f.create(topic, 1)
+			send(topic)
+			send("lasting")
+			time.Sleep(topicSweepInterval)
+		}
+		p.mu.Lock()
+		kept := len(p.topics)
+		lasting := p.topics["lasting"].queues[0].accepted
+		p.mu.Unlock()
+		if kept != 3 || lasting != 10 {
+			t.Errorf("the producer has %d topics, and knows %d records of the lasting one; want 3 and 10", kept, lasting)
+		}
+		send("day-0")
+		if stored := len(f.records("day-0")); stored != 2 {
+			t.Errorf("a forgotten topic has %d records, want 2: its first sequence is no duplicate", stored)
+		}
+	})
+}
+
+func TestOnlyPinnedTopicIDsAreKeptWithoutBound(t *testing.T) {
+	for _, pinned := range []bool{false, true} {
+		c := &Client{cfg: Config{PinTopics: pinned}, identity: identity{topics: map[string]string{}}}
+		for i := range 2 * maxObservedTopics {
+			if err := c.observeTopic(fmt.Sprint("topic-", i), "id"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if keptAll := len(c.identity.topics) == 2*maxObservedTopics; keptAll != pinned {
+			t.Errorf("with PinTopics %v, the client has %d ids", pinned, len(c.identity.topics))
+		}
+	}
+}
+
 // A broker that takes connections and does not answer holds nothing up once others say that it leads no longer.
 func TestALeaderThatHangsIsLeft(t *testing.T) {
 	integration.Test(t)

@@ -15,6 +15,9 @@ import (
 const (
 	maxRecordHeaders = 100
 	maxHeaderName    = 255
+
+	// topicSweepInterval is as long as brokers remember an idle producer, so new IDs take no more of their memory.
+	topicSweepInterval = 24 * time.Hour
 )
 
 // check validates a record against the limits that do not depend on its topic.
@@ -38,6 +41,8 @@ func (p *Producer) check(r *Record) error {
 type producerTopic struct {
 	p        *Producer
 	name     string
+	id       int64             // the first producer ID of its queues; a topic that was forgotten starts its sequences again
+	used     bool              // since the last sweep
 	info     *topicInfo        // nil until the metadata is known
 	next     *topicInfo        // if not nil, records are repartitioned by it once no request is in flight
 	growths  uint64            // last seen value of metadata.growths
@@ -67,14 +72,36 @@ type parkedRecord struct {
 // topic returns the state of a topic, creating it on first use. p.mu must be held.
 func (p *Producer) topic(name string) (*producerTopic, error) {
 	if t := p.topics[name]; t != nil {
+		t.used = true
 		return t, nil
 	}
 	if err := checkTopic(name); err != nil {
 		return nil, err
 	}
-	t := &producerTopic{p: p, name: strings.Clone(name), senders: map[int32]*sender{}}
+	p.forgetUnusedTopics()
+	t := &producerTopic{p: p, name: strings.Clone(name), id: newProducerID(), used: true, senders: map[int32]*sender{}}
 	p.topics[t.name] = t
 	return t, nil
+}
+
+// forgetUnusedTopics keeps a producer from growing with topics that come and go. p.mu must be held.
+func (p *Producer) forgetUnusedTopics() {
+	if time.Since(p.swept) < topicSweepInterval {
+		return
+	}
+	p.swept = time.Now()
+	for name, t := range p.topics {
+		if !t.used && !t.hasPendingRecords() {
+			delete(p.topics, name)
+		}
+		t.used = false
+	}
+}
+
+// hasPendingRecords reports whether a record awaits its result. p.mu must be held.
+func (t *producerTopic) hasPendingRecords() bool {
+	isPending := func(q *partitionQueue) bool { return q != nil && q.completed < q.accepted }
+	return len(t.parked) > 0 || slices.ContainsFunc(t.queues, isPending)
 }
 
 // park keeps a copy of a record until its topic's metadata is known. p.mu must be held.
