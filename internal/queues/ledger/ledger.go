@@ -167,6 +167,9 @@ func (m *Machine) sorted() (list []*Queue) {
 // Define creates, changes, resets or deletes a queue, unless it has a later revision (Q8).
 func (m *Machine) Define(now time.Time, d *Definition) {
 	m.now = now.UnixMilli()
+	if d.Deleted { // a quiet log has no snapshot for about a thousand deletions
+		m.forgetDeleted()
+	}
 	switch q := m.queues[d.Name]; {
 	case q != nil && q.Revision == d.Revision && q.SQS == nil && d.SQS != nil:
 		// A stored definition may lack SQS. It is filled in after each load, so nothing is written.
@@ -212,6 +215,15 @@ func (m *Machine) furthestDeleted() (furthest *Queue) {
 		}
 	}
 	return furthest
+}
+
+// forgetDeleted drops the queues that were deleted over deletionMemory ago. It writes nothing, so a replay
+// brings back those since the last snapshot.
+func (m *Machine) forgetDeleted() {
+	kept := m.furthestDeleted() // for DeletedEnd, and so that no snapshot is empty
+	maps.DeleteFunc(m.queues, func(_ string, q *Queue) bool {
+		return q.Deleted && m.now-q.Revision > deletionMemory.Milliseconds() && q != kept
+	})
 }
 
 // adopt changes the settings of a queue whose entries are linked.

@@ -307,6 +307,15 @@ func TestQ16SnapshotKeepsTheDeletedQueueThatReadFurthest(t *testing.T) {
 	}
 }
 
+func TestQ8DeletedQueuesAreForgottenWithoutASnapshot(t *testing.T) {
+	w := withRecords(t, "", 0)
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
+		w.advance(2 * deletionMemory)
+		w.m.Define(w.now, &Definition{Queue: topology.Queue{Name: name}, Revision: w.now.UnixMilli(), Deleted: true})
+	}
+	w.check(len(w.m.queues) == 3, "more is remembered than the live queue, and the furthest and the last deleted one")
+}
+
 func TestQ9HoldsOutlastLeasesAndVoidTheirReceipts(t *testing.T) {
 	w := withRecords(t, "", 0, 0)
 	list := w.receive(0, 1)

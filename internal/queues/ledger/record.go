@@ -155,13 +155,9 @@ func (q *Queue) write(r record) {
 }
 
 func (m *Machine) snapshot() {
-	kept := m.furthestDeleted() // for DeletedEnd, and so that no snapshot is empty
+	m.forgetDeleted()
 	for _, q := range m.sorted() {
-		if q.Deleted && m.now-q.Revision > deletionMemory.Milliseconds() && q != kept {
-			delete(m.queues, q.Name)
-		} else {
-			q.writeState()
-		}
+		q.writeState()
 	}
 }
 
