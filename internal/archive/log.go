@@ -75,6 +75,14 @@ func (l *ledLog) needsBase() bool {
 	return l.end < max(l.compaction.Horizon, min(l.repairTo, l.compaction.Cleaned))
 }
 
+// hasOutgrown reports whether a compacted log's archive is so much larger than its local copy that a base
+// should replace it (A10). Each object counts as a sixteenth of a full upload more than it holds. A slow log
+// would otherwise add a small object every day for years, and keep the values that compaction has removed.
+func (l *ledLog) hasOutgrown(localBytes, uploadBytes int64) bool {
+	weight := l.bytes + int64(len(l.cover))*uploadBytes/16
+	return l.settings.Compacted && weight > 2*(localBytes+uploadBytes)
+}
+
 // confirmTo returns the offset below which eviction waits for a listing. Under disk pressure that is
 // everything, so that producers need not wait for another request.
 func (l *ledLog) confirmTo() topology.Offset {

@@ -330,6 +330,23 @@ func TestA10OnlyACompleteBaseReplacesObjects(t *testing.T) {
 	})
 }
 
+func TestA10BaseReplacesManySmallObjects(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.settings = Log{ID: testLog, Compacted: true}
+		l := w.elect(func(c *Config) { c.UploadBytes = 0 })
+		for range 100 {
+			w.produce(1, 100)
+			w.compact(1)
+			l.Horizon(testLog, w.end) // asks for an upload, as a day without one would
+			w.pass(settle)
+		}
+		puts := w.store.Requests(storetest.OpPut)
+		if objects := len(w.objects()); objects > 32 || puts < 100 || puts > 104 {
+			t.Fatalf("the archive of a few KiB has %d objects after %d uploads", objects, puts)
+		}
+	})
+}
+
 // Eviction proceeds in eighths of the local limit, but must not list the store for each.
 func TestSlowLogNeedsFewRequests(t *testing.T) {
 	inWorld(t, func(w *world) {

@@ -95,7 +95,7 @@ func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) 
 		t.operation, t.run = "upload", a.uploadBase
 	case upload || awaited:
 		t.operation, t.run, t.rationed, t.since = "upload", a.uploadTail, !upload, cmp.Or(pending.since, now)
-	case l.settings.Compacted && l.bytes > 2*(info.Bytes+a.cfg.UploadBytes) && (l.buildsBase > 0 || now.After(l.cleanAt)):
+	case l.hasOutgrown(info.Bytes, a.cfg.UploadBytes) && (l.buildsBase > 0 || now.After(l.cleanAt)):
 		t.operation, t.run, t.since = "upload", a.uploadBase, now
 	case now.After(l.cleanAt):
 		t.operation, t.run, t.since = "delete", a.clean, now
