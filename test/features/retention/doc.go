@@ -1,2 +1,2 @@
-// Package retention tests what retention keeps and frees: at every limit on space, and with wrong clocks.
+// Package retention tests what retention keeps and frees: at every limit on space, with wrong clocks, and for a year.
 package retention
