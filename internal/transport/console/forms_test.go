@@ -58,10 +58,13 @@ func (f *fixture) prepare(b *browser, tr trail, needsReview bool) action {
 // sendTwice sends a form after another user has edited its object, and again after more traffic.
 func (f *fixture) sendTwice(tr trail) (first action) {
 	b := newBrowser(f.t, f.Cluster, f.typed)
-	if strings.HasSuffix(tr.String(), " Sign out") {
-		b.signIn()
+	open := func() action {
+		if strings.HasSuffix(tr.String(), " Sign out") {
+			b.signIn()
+		}
+		return b.open(tr)
 	}
-	first = b.open(tr)
+	first = open()
 	if !first.fields.Has("form-id") {
 		f.t.Errorf("%v has no id", tr)
 	}
@@ -77,7 +80,7 @@ func (f *fixture) sendTwice(tr trail) (first action) {
 	} else {
 		f.clear()
 		f.populate()
-		a = b.open(tr)
+		a = open()
 	}
 	f.edit()
 	before = f.state()
