@@ -92,7 +92,7 @@ func identityProviderHangs() nuisance {
 	var strangers *process
 	oldKey, newKey := newSigningKey("old"), newSigningKey("new")
 	return nuisance{
-		name: "identity-provider-hangs", strict: true, lasts: 80 * time.Second, // keys are refreshed after a minute
+		name: "identity-provider-hangs", strict: true, uses: []string{usesAccounts}, lasts: 80 * time.Second, // keys are refreshed after a minute
 		setup: func(st *stage) {
 			ca, err := certs.NewAuthority("CA", time.Now().Add(year))
 			if err == nil {
