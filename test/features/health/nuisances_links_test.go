@@ -217,7 +217,9 @@ func deadLetterTopicIsAMirror() nuisance {
 		s.do("POST /v1/topic/"+topic+"/messages", strings.Repeat("\"poison\"\n", jobs), "Content-Type", "application/x-ndjson")
 	}
 	n.named = shows("GET /v1/queues/"+queue, "is a mirror of link")
-	n.cure = func(s *scene) { s.do("PATCH /v1/queues/"+queue, fmt.Sprintf(`{"deadLetterTopic":"local-%s"}`, letters)) }
+	n.cure = func(s *scene) {
+		s.do("PATCH /v1/queues/"+queue, fmt.Sprintf(`{"deadLetterTopic":"local-%s"}`, letters))
+	}
 	n.caughtUp = func(s *scene) error {
 		r, err := send(s.operator, "GET /v1/topics/local-"+letters, "")
 		if err != nil {
