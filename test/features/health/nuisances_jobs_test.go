@@ -222,7 +222,6 @@ func readerAttachesAQueue() nuisance {
 	var response nodetest.Response
 	return nuisance{
 		name:  "reader-attaches-a-queue",
-		uses:  []string{usesAccounts},
 		uses:  []string{usesDisk, ticksTopic, usesAccounts},
 		setup: (*stage).withAccounts,
 		prepare: func(s *scene) {

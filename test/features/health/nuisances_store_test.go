@@ -241,7 +241,7 @@ func storeHangsForDeadLetters() nuisance {
 	n.lasts = retryAfter + 30*time.Second
 	n.prepare = func(s *scene) {
 		s.createHistory(partitions)
-		s.do(registration(group, tieredTopic), "")
+		s.do(registrationAsGroup(group, tieredTopic), "")
 		nodetest.Await(s.t, "a nack in each partition", func() bool {
 			s.must(pollAndNack(s.operator, group, fmt.Sprintf(`"delay":"%v"`, retryAfter)))
 			return strings.Count(s.do("GET /v1/groups/"+group, "").Body, `"retries":1,`) >= partitions
@@ -270,7 +270,7 @@ func (s *scene) addDeadLetterBystanders() {
 	p.run(func() {
 		for p.ctx.Err() == nil {
 			if pollAndNack(p.api, group, `"dead":true`) != nil && wait.Sleep(p.ctx, retryDelay) {
-				_, _ = send(p.api, registration(group, topic), "")
+				_, _ = send(p.api, registrationAsGroup(group, topic), "")
 			}
 		}
 	})
@@ -280,7 +280,7 @@ func (s *scene) addDeadLetterBystanders() {
 	)
 }
 
-func registration(group, topic string) string {
+func registrationAsGroup(group, topic string) string {
 	return fmt.Sprintf("PUT /v1/consumer/register?consumerId=%s&group=%[1]s&topic=%s", group, topic)
 }
 
