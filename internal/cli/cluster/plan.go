@@ -27,8 +27,8 @@ func (a commands) clusterPlanCommand() *cobra.Command {
 much data is copied, and how long that takes. Warn if the data does not fit on a
 broker's disk, or if a drain would exceed the brokers' drain-timeout.
 
-Also name the busy topics that have fewer than N partitions, and so cannot use
-every broker. A topic is busy if it got a tenth of the last minute's records.`,
+Also name the busy topics whose busiest leader would have no more partitions in
+a smaller cluster. A topic is busy if it got a tenth of the last minute's records.`,
 		plan: func(v upkeep.View, n int) (upkeep.Plan, error) {
 			p, err := upkeep.PlanScale(v, n, zones...)
 			if err == nil {
@@ -147,6 +147,11 @@ func describePlan(p *upkeep.Plan) string {
 		fmt.Fprintln(out, "No consumer group is affected.")
 	}
 	for _, t := range p.NarrowTopics {
+		if !t.PartitionsHelp {
+			fmt.Fprintf(out, "Topic %s gets %s a second. The busiest broker leads %d of its %d partitions, as it would in a cluster of %d. The ranges are uneven at this size, so only more brokers help.\n",
+				t.Topic, units.Count(t.RecordsPerSecond, "record"), t.MostLed, t.Partitions, t.UsableBrokers)
+			continue
+		}
 		fmt.Fprintf(out, "Topic %s gets %s a second, but has only %s. The busiest broker leads %d, as it would in a cluster of %d. 'broker topics config --partitions' adds more.\n",
 			t.Topic, units.Count(t.RecordsPerSecond, "record"), units.Count(t.Partitions, "partition"), t.MostLed, t.UsableBrokers)
 	}

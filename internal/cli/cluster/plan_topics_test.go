@@ -26,7 +26,7 @@ func TestPlanNamesBusyTopicsWithFewPartitions(t *testing.T) {
 		for _, topic := range []struct {
 			name                string
 			partitions, records int
-		}{{"clicks", 3, 600}, {"orders", 12, 600}, {"audit", 1, 90}} {
+		}{{"clicks", 3, 600}, {"orders", 12, 600}, {"audit", 1, 90}, {"wide", 96, 600}} {
 			c.Broker(0).Create(topic.name, topic.partitions)
 			records := make([]client.Record, topic.records)
 			for i := range records {
@@ -75,6 +75,10 @@ func TestPlanNamesBusyTopicsWithFewPartitions(t *testing.T) {
 			if strings.Contains(text, stuck) != isStuck || strings.Contains(text, "orders") != isStuck {
 				t.Errorf("for %d brokers: %q", brokers, text)
 			}
+		}
+		const uneven = "Topic wide gets 10 records a second. The busiest broker leads 12 of its 96 partitions, as it would in a cluster of 8. The ranges are uneven"
+		if text := strings.Join(topicLines(9), ""); !strings.Contains(text, uneven) {
+			t.Errorf("for nine brokers: %q", text)
 		}
 		time.Sleep(topology.RateWindow + time.Second)
 		if lines := topicLines(4); len(lines) > 0 {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -22,6 +23,9 @@ type NarrowTopic struct {
 	RecordsPerSecond int64  `json:"recordsPerSecond"`
 	MostLed          int    `json:"mostLed"`       // partitions at the broker that leads the most
 	UsableBrokers    int    `json:"usableBrokers"` // that suffice if each leads so many
+	// PartitionsHelp is false if the busiest leader would have the same share of any topic, because the
+	// ranges are uneven at this size.
+	PartitionsHelp bool `json:"partitionsHelp"`
 }
 
 // narrowTopics returns the busy topics that cannot use all brokers of a placement, busiest first.
@@ -53,7 +57,8 @@ func (all holders) narrowTopics(target *placement.Placement) (list []NarrowTopic
 		}
 		t := NarrowTopic{Topic: name, Partitions: partitions[name], RecordsPerSecond: rate}
 		t.MostLed = mostLed(target, layouts[name], t.Partitions)
-		t.UsableBrokers = (t.Partitions + t.MostLed - 1) / t.MostLed
+		t.UsableBrokers = brokersFor(t.Partitions, t.MostLed)
+		t.PartitionsHelp = t.UsableBrokers < brokersFor(token.MaxSize, mostLed(target, layouts[name], token.MaxSize))
 		if t.UsableBrokers < target.Size() {
 			list = append(list, t)
 		}
@@ -63,6 +68,9 @@ func (all holders) narrowTopics(target *placement.Placement) (list []NarrowTopic
 	})
 	return list
 }
+
+// brokersFor returns how many brokers suffice for the partitions, if each leads so many.
+func brokersFor(partitions, led int) int { return (partitions + led - 1) / led }
 
 // mostLed returns the most partitions of a topic that one broker leads, and at least 1.
 func mostLed(target *placement.Placement, layout topology.Layout, partitions int) int {
