@@ -44,11 +44,15 @@ func (c *Catalogue) Owner(id uuid.UUID) (topology.Topic, bool) {
 
 // List returns the user topics, sorted by name.
 func (c *Catalogue) List() []topology.Topic {
-	list := make([]topology.Topic, 0, c.index.count.Load())
+	entries := make([]*entry, 0, c.index.count.Load()) // which sort faster than the large topics
 	for _, value := range c.index.byName.Range {
-		list = append(list, value.(*entry).Topic)
+		entries = append(entries, value.(*entry))
 	}
-	slices.SortFunc(list, func(a, b topology.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(entries, func(a, b *entry) int { return cmp.Compare(a.Name, b.Name) })
+	list := make([]topology.Topic, len(entries))
+	for i, e := range entries {
+		list[i] = e.Topic
+	}
 	return list
 }
 
