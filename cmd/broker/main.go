@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"runtime"
@@ -18,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// flushTimeout is how long a blocked log output delays the end of the process.
+// flushTimeout is how long a blocked log output delays the end of a server.
 const flushTimeout = 5 * time.Second
 
 func main() {
@@ -32,12 +33,21 @@ func main() {
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	err = root.ExecuteContext(ctx)
 	if err != nil {
-		fmt.Fprintln(stderr, "broker: "+err.Error())
+		fmt.Fprintln(errorOutput(), "broker: "+err.Error())
 	}
 	stderr.Flush(flushTimeout)
 	if err != nil {
 		os.Exit(command.ExitCode(err)) //nolint:gocritic // stop has nothing left to do
 	}
+}
+
+// errorOutput returns where the last error goes. A server must exit even if its log is blocked.
+// Any other command waits for its reader, which may be a pager.
+func errorOutput() io.Writer {
+	if hasLogger.Load() {
+		return stderr
+	}
+	return os.Stderr
 }
 
 func root() *cobra.Command {

@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"os"
+	"sync/atomic"
 
 	"github.com/mattn/go-isatty"
 	"github.com/rs/zerolog"
@@ -46,11 +47,15 @@ required (see docs/deploy/security.md), or to off, which admits anyone who can c
 	return cmd
 }
 
-// stderr takes the process's log and its last error. main flushes it.
+// stderr takes a server's log and its last error. main flushes it.
 var stderr = logqueue.New(os.Stderr)
+
+// hasLogger is set once a server has started to use stderr.
+var hasLogger atomic.Bool
 
 // newLogger writes JSON lines, or lines for people, to stderr: in colours on a terminal.
 func newLogger(cfg conf.Settings) zerolog.Logger {
+	hasLogger.Store(true)
 	var w io.Writer = stderr
 	if cfg.LogFormat == "console" {
 		w = zerolog.ConsoleWriter{Out: stderr, TimeFormat: "15:04:05.000", NoColor: !isatty.IsTerminal(os.Stderr.Fd())}
