@@ -1,60 +1,59 @@
 package httpd
 
 import (
-	"cmp"
+	"container/list"
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
-	"time"
+
+	"github.com/rs/zerolog"
 )
 
 // Without authentication, no principal has a share of the connections, so one client that leaks them
-// would lock out all others. At a full ConnLimit, a new connection therefore displaces one that
+// would lock out all others. At a full ConnLimit, a new connection therefore displaces one of the
+// heaviest address, if that has more than twice as many as the new one's. Otherwise it is rejected.
 //
-//   - has had no request for minIdleTime, or
-//   - belongs to an address with more than twice as many connections as the new one's.
+//   - Clients of one address never displace each other, and neither do addresses with similar shares.
+//   - A leak at another address leaves a busy proxy two thirds of what the two hold together.
+//   - The victim is the newest connection of its address, so those that preceded a leak go last.
 //
-// Otherwise it is rejected. Busy clients with equal shares thus do not displace each other in turn.
-//
-// A smaller limit for each address was rejected, because all clients may be behind one proxy.
+// Displacing idle connections was rejected, because a leak then takes the place of clients that only
+// pause. So was a smaller limit for each address, because all clients may be behind one proxy.
 
-const (
-	minIdleTime = 5 * time.Second
-	// displaceSample is how many connections are considered. A leak has most of them, so a sample finds it.
-	displaceSample = 64
-)
+// displaceSample is how many connections are considered. A leak has most of them, so a sample finds it.
+const displaceSample = 64
 
-// ConnSlot is the place of one connection in a ConnLimit. It is safe for concurrent use, and its
-// methods do nothing on nil.
+// ConnSlot is the place of one connection in a ConnLimit. It is safe for concurrent use.
 type ConnSlot struct {
 	limit    *ConnLimit
 	addr     netip.Addr
 	displace func()
 
-	requests atomic.Int32 // in progress
-	lastUsed atomic.Int64 // Unix ns
-	leaving  sync.Once
+	mu      sync.Mutex // taken before that of any displaceableConns
+	hasLeft bool
 }
 
 // Admit counts a connection until the slot's Leave, or returns nil if the limit is reached.
 //
 // Only with byAddress does the connection displace another, or is displaced. That calls displace,
-// which must close it.
-func (r *ConnLimit) Admit(remote net.Addr, byAddress bool, displace func()) *ConnSlot {
+// which must close it. The logger must be rate limited.
+func (r *ConnLimit) Admit(remote net.Addr, byAddress bool, warnings *zerolog.Logger, displace func()) *ConnSlot {
 	slot := &ConnSlot{limit: r, addr: HostOf(remote), displace: displace}
-	slot.lastUsed.Store(time.Now().UnixNano())
 	for reached := r.take(); reached != nil; reached = r.take() {
 		if !byAddress {
 			return nil
 		}
-		victim := reached.displaceable.victimOf(slot)
+		victim, held := reached.displaceable.victimOf(slot.addr)
 		if victim == nil {
 			return nil
 		}
+		warnings.Warn().Stringer("address", victim.addr).Int("connections", held).
+			Msg("connection limit reached; closing a connection of the address that has the most")
 		victim.Leave()
 		victim.displace()
 	}
+	slot.mu.Lock() // it may be displaced as soon as the first limit lists it
+	defer slot.mu.Unlock()
 	for l := r; l != nil && byAddress; l = l.whole {
 		l.displaceable.add(slot)
 	}
@@ -67,65 +66,41 @@ func HostOf(remote net.Addr) netip.Addr {
 	return addrPort.Addr().Unmap()
 }
 
-// ConnSlotOf returns the slot of a connection that a Server accepted, or nil.
-func ConnSlotOf(nc net.Conn) *ConnSlot {
-	if c := tracked(nc); c != nil {
-		return c.slot
-	}
-	return nil
-}
-
-// Begin starts a request.
-func (s *ConnSlot) Begin() {
-	if s != nil {
-		s.requests.Add(1)
-	}
-}
-
-// End finishes a request.
-func (s *ConnSlot) End() {
-	if s != nil {
-		s.lastUsed.Store(time.Now().UnixNano())
-		s.requests.Add(-1)
-	}
-}
-
-// Leave frees the slot. It may be called repeatedly.
+// Leave frees the slot. It may be called repeatedly, and on nil.
 func (s *ConnSlot) Leave() {
 	if s == nil {
 		return
 	}
-	s.leaving.Do(func() {
-		for l := s.limit; l != nil; l = l.whole {
-			l.displaceable.remove(s)
-		}
-		s.limit.Leave()
-	})
-}
-
-func (s *ConnSlot) idleTime(now time.Time) time.Duration {
-	if s.requests.Load() > 0 {
-		return 0
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hasLeft {
+		return
 	}
-	return now.Sub(time.Unix(0, s.lastUsed.Load()))
+	s.hasLeft = true
+	for l := s.limit; l != nil; l = l.whole {
+		l.displaceable.remove(s)
+	}
+	s.limit.Leave()
 }
 
 // displaceableConns is a set of slots. The zero value is empty.
 type displaceableConns struct {
 	mu     sync.Mutex
-	slots  map[*ConnSlot]bool
-	byAddr map[netip.Addr]int // no entry is 0
+	slots  map[*ConnSlot]*list.Element // in byAddr
+	byAddr map[netip.Addr]*list.List   // of *ConnSlot, oldest first; none is empty
 }
 
 func (d *displaceableConns) add(s *ConnSlot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.slots == nil {
-		d.slots = map[*ConnSlot]bool{}
-		d.byAddr = map[netip.Addr]int{}
+		d.slots = map[*ConnSlot]*list.Element{}
+		d.byAddr = map[netip.Addr]*list.List{}
 	}
-	d.slots[s] = true
-	d.byAddr[s.addr]++
+	if d.byAddr[s.addr] == nil {
+		d.byAddr[s.addr] = list.New()
+	}
+	d.slots[s] = d.byAddr[s.addr].PushBack(s)
 }
 
 func (d *displaceableConns) remove(s *ConnSlot) {
@@ -135,36 +110,45 @@ func (d *displaceableConns) remove(s *ConnSlot) {
 }
 
 func (d *displaceableConns) removeLocked(s *ConnSlot) {
-	if !d.slots[s] {
+	element := d.slots[s]
+	if element == nil {
 		return
 	}
 	delete(d.slots, s)
-	d.byAddr[s.addr]--
-	if d.byAddr[s.addr] == 0 {
+	d.byAddr[s.addr].Remove(element)
+	if d.heldLocked(s.addr) == 0 {
 		delete(d.byAddr, s.addr)
 	}
 }
 
-// victimOf removes and returns the slot that a new one displaces, or nil. It prefers the address with the
-// most connections, and then the longest idle time.
-func (d *displaceableConns) victimOf(newcomer *ConnSlot) (victim *ConnSlot) {
+func (d *displaceableConns) heldLocked(addr netip.Addr) int {
+	if conns := d.byAddr[addr]; conns != nil {
+		return conns.Len()
+	}
+	return 0
+}
+
+// victimOf removes and returns the slot that a new connection displaces, or nil. It also returns
+// how many connections the victim's address had.
+func (d *displaceableConns) victimOf(newcomer netip.Addr) (victim *ConnSlot, held int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	now := time.Now()
-	own := d.byAddr[newcomer.addr] + 1
+	var heaviest netip.Addr
 	sampled := 0
 	for s := range d.slots {
-		held := d.byAddr[s.addr]
-		mayDisplace := s.idleTime(now) >= minIdleTime || held > 2*own
-		isBetter := victim == nil || cmp.Or(cmp.Compare(held, d.byAddr[victim.addr]), cmp.Compare(s.idleTime(now), victim.idleTime(now))) > 0
-		if mayDisplace && isBetter {
-			victim = s
+		if n := d.heldLocked(s.addr); n > held {
+			heaviest, held = s.addr, n
 		}
 		sampled++
 		if sampled == displaceSample {
 			break
 		}
 	}
+	own := d.heldLocked(newcomer) + 1
+	if held <= 2*own {
+		return nil, 0
+	}
+	victim = d.byAddr[heaviest].Back().Value.(*ConnSlot)
 	d.removeLocked(victim)
-	return victim
+	return victim, held
 }

@@ -32,7 +32,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		if socket := TCPConn(c); socket != nil {
 			counted.Conn = socket
 		}
-		counted.slot = l.s.limit.Admit(counted.remote, l.s.cfg.Pools.ByAddress, counted.displace)
+		counted.slot = l.s.limit.Admit(counted.remote, l.s.cfg.Pools.ByAddress, &l.s.warnings, counted.displace)
 		if counted.slot == nil {
 			l.s.metrics.turned.Inc()
 			l.overflow.serve(l.s.secure(c))
@@ -100,7 +100,6 @@ func (c *countedConn) Close() error {
 // displace closes the socket in favor of a new connection.
 func (c *countedConn) displace() {
 	c.s.metrics.turned.Inc()
-	c.s.warnings.Warn().Stringer("client", c.remote).Msg("connection limit reached; closing a connection in favor of a new one")
 	c.recordDelivery()
 	_ = c.Conn.Close()
 }

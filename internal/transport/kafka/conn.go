@@ -44,7 +44,6 @@ type conn struct {
 	in      *bufio.Reader // reads socket
 	session session
 	pending *httpd.PendingConn
-	slot    *httpd.ConnSlot
 	reset   *earlyReset
 	spoke   bool    // the first request has begun
 	router  *router // nil unless requests may be relayed
@@ -84,7 +83,7 @@ type exchange struct {
 }
 
 // serveConn reads requests until draining ends, and abandons them when ctx ends.
-func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn, slot *httpd.ConnSlot) {
+func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	pending := s.cfg.Pools.Logins.Add(nc)
 	defer pending.Remove()
 	pending.Begin()
@@ -95,7 +94,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn, slot *htt
 	}
 	ctx, identity, closed := httpd.WithConn(ctx)
 	defer closed()
-	c := &conn{s: s, nc: nc, pending: pending, slot: slot, reset: &reset}
+	c := &conn{s: s, nc: nc, pending: pending, reset: &reset}
 	c.session = session{caller: core.Caller{Conn: identity}, remoteAddr: nc.RemoteAddr(), encrypted: s.cfg.TLS.Enabled()}
 	if s.cfg.Relay != nil {
 		c.router = newRouter(c)
@@ -219,7 +218,6 @@ func (c *conn) awaitLevel() error {
 
 func (c *conn) writeResponses() {
 	for x := range c.queue {
-		c.slot.Begin()
 		err := c.contain(func() error {
 			resp, err := x.finish()
 			if resp == nil || err != nil {
@@ -231,7 +229,6 @@ func (c *conn) writeResponses() {
 			c.stopReading(err)
 			_ = c.nc.Close() // no later response may follow a missing one
 		}
-		c.slot.End()
 		c.reset.served(x.header)
 		c.release(x)
 		if !x.pipelined {

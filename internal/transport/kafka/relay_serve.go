@@ -67,7 +67,7 @@ func (s *Server) serveRelayed(nc net.Conn, client relayedClient) error {
 	defer slot.Leave()
 	ctx, identity, closed := httpd.WithConn(run.requests)
 	defer closed()
-	c := &conn{s: s, nc: nc, slot: slot, reset: new(earlyReset), session: client.session(identity)}
+	c := &conn{s: s, nc: nc, reset: new(earlyReset), session: client.session(identity)}
 	if g := s.cfg.Guard; g != nil {
 		if err := g.Authorizer.AdmitConn(c.session.caller); err != nil {
 			return err

@@ -91,7 +91,7 @@ func connectToRelay(t *testing.T) (*scriptedPeers, net.Conn) {
 	accepted, client := p.socketPair()
 	go func() {
 		defer close(done)
-		p.server.serveConn(t.Context(), t.Context(), accepted, nil)
+		p.server.serveConn(t.Context(), t.Context(), accepted)
 	}()
 	return p, client
 }

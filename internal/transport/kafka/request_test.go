@@ -37,7 +37,7 @@ func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn
 		ctx, stop := context.WithCancel(t.Context())
 		test(t, func(frame []byte) net.Conn {
 			client, server := net.Pipe()
-			go s.serveConn(ctx, ctx, server, nil)
+			go s.serveConn(ctx, ctx, server)
 			go func() { _, _ = client.Write(frame) }()
 			synctest.Wait()
 			return client

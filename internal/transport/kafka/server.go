@@ -133,7 +133,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 		}
 		s.cfg.Metrics.connections.Inc()
 		run.conns.Go(func() {
-			s.serveConn(requests, ctx, nc, slot)
+			s.serveConn(requests, ctx, nc)
 			s.cfg.Metrics.connections.Dec()
 			slot.Leave()
 		})
@@ -145,8 +145,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 
 // admit counts a client's connection or tunnel, or returns nil at the limit.
 func (s *Server) admit(nc net.Conn, client net.Addr) *httpd.ConnSlot {
-	return s.limit.Admit(client, s.cfg.Guard == nil, func() {
-		s.reject(nc, errTooManyConnections)
+	return s.limit.Admit(client, s.cfg.Guard == nil, &s.warnings, func() {
+		s.cfg.Metrics.rejected.Inc()
 		_ = nc.Close()
 	})
 }

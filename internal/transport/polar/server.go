@@ -61,6 +61,7 @@ func (c *Config) setDefaults() {
 type Server struct {
 	cfg      Config
 	log      zerolog.Logger
+	warnings zerolog.Logger // rate limited
 	counters *ingest.Counters
 	refused  prometheus.Counter
 	limit    *httpd.ConnLimit
@@ -86,6 +87,7 @@ func NewServer(cfg Config) (*Server, error) {
 		limit:    cfg.ConnLimit.Part(cfg.MaxConnections),
 		conns:    map[*conn]struct{}{},
 	}
+	s.warnings = s.log.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
 	with := metric.With(cfg.Registerer)
 	s.refused = with.Counter("skein_produce_binary_refused_connections_total", "Binary protocol connections closed because of the connection limit.")
 	with.GaugeFunc("skein_produce_binary_connections", "Open connections of the binary produce protocol.", func() float64 {
@@ -155,12 +157,11 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
 		s.refused.Inc()
 		_ = socket.Close()
 	}
-	slot := s.limit.Admit(nc.RemoteAddr(), s.cfg.Guard == nil, reject)
+	slot := s.limit.Admit(nc.RemoteAddr(), s.cfg.Guard == nil, &s.warnings, reject)
 	if slot == nil {
 		reject()
 		return nil
 	}
-	slot.Begin() // requests are not counted here, so only the share of its address can displace it
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	login := s.cfg.Pending.Add(nc)
