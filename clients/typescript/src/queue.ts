@@ -19,6 +19,9 @@ const MAX_REASON_BYTES = 1024;
 /** By the receipt of each running job: whether its handler's own attempt to settle it succeeded, if one has begun. */
 export type Settlements = Map<string, boolean | undefined>;
 
+/** The signal that a worker has passed to the handler of a job. */
+export const handlerSignals = new WeakMap<Job, AbortSignal>();
+
 /** Returns jobs as a list, and their queue. */
 export function listJobs<J extends Job>(jobs: J | readonly J[]): [J[], string] {
   const listed = [jobs].flat() as J[];

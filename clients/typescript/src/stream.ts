@@ -57,10 +57,19 @@ async function* readLines(
   }
 }
 
+/** Options that only the package itself uses. */
+interface InternalOptions {
+  /** The default is all of them. */
+  partitions?: readonly number[];
+  /** Called when the broker has had no record to send for a heartbeat's interval. True ends the iteration. */
+  endsWhenIdle?: () => boolean;
+}
+
 export async function* stream<T>(
   cluster: Cluster,
   topic: string,
   options: StreamOptions,
+  { partitions = [], endsWhenIdle }: InternalOptions = {},
 ): AsyncGenerator<SkeinRecord<T>> {
   checkOptions(options, "from", "key", "headers", "signal", "decode");
   const { key, headers = {}, signal, decode } = options;
@@ -68,6 +77,7 @@ export async function* stream<T>(
     throw new TypeError("a filter must be a string; an unset one would select every record");
   }
   const header = Object.entries(headers).map(([name, value]) => `${name}=${value}`);
+  const partition = partitions.map(String);
   let { from } = options;
   let lastEventId: string | undefined;
   let silenceMs = MIN_SILENCE_MS;
@@ -79,7 +89,7 @@ export async function* stream<T>(
       body = await cluster.run({
         method: "GET",
         path: `/topic/${segment(topic)}/stream`,
-        query: { ...encodingQuery(decode), heartbeat: `${HEARTBEAT_MS}ms`, from, key, header, lastEventId },
+        query: { ...encodingQuery(decode), heartbeat: `${HEARTBEAT_MS}ms`, from, key, header, partition, lastEventId },
         headers: { Accept: "text/event-stream, */*" }, // not EventSource's, which turns errors into events
         streaming: true,
         inLoop: true,
@@ -119,6 +129,7 @@ export async function* stream<T>(
     let event = new Map<string, string>();
     for await (const line of readLines(body, silenceMs, () => (silent = true), signal)) {
       if (signal?.aborted) return;
+      if (line === ":" && endsWhenIdle?.()) return;
       if (line !== "") {
         const colon = line.indexOf(":");
         event.set(line.slice(0, colon), line.slice(colon + 2));

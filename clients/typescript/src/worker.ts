@@ -18,7 +18,7 @@ import { type Lease, Leases, TICK_MS } from "./leases.js";
 import { Lifetime } from "./lifetime.js";
 import { host } from "./node.js";
 import { checkCount, checkFlag, checkHandler, checkLimit, checkOptions, type Topics } from "./options.js";
-import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
+import { type Delivery, handlerSignals, nackCall, settleCall, type Settlements } from "./queue.js";
 import type { DecodeOptions, Job, LeasedJob } from "./records.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
 import { traceOf } from "./trace.js";
@@ -258,6 +258,7 @@ export class Worker<T> {
   async #handle(received: LeasedJob<T>, job: Job, signal: AbortSignal): Promise<void> {
     let nack: Call<unknown> | undefined;
     this.#leases.renewOrder();
+    handlerSignals.set(received, signal);
     try {
       await this.#handler(received, signal);
     } catch (error) {

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import sys
+import threading
 import time
 from collections.abc import (
     AsyncGenerator,
@@ -312,8 +313,15 @@ class AsyncClient(BaseClient):
 
     async def open_output(self, topic: str, job: Job) -> AsyncOutput:
         """See Client.open_output."""
-        output = AsyncOutput(self, topic, job)
-        await output._resume()
+        library = _running_trio() or asyncio
+        output = AsyncOutput(self, topic, job, library.Lock())
+        start, partitions = await output._begin()
+        session = self._sessions.get()
+        stop = threading.Event()
+        try:
+            await _in_thread(session, partial(output._replay, session, start, partitions, stop))
+        finally:
+            stop.set()  # ends the thread if this task was canceled
         return output
 
     async def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:

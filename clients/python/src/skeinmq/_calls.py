@@ -508,6 +508,17 @@ def look_up_topic_config(name: str) -> Call[dict[str, object]]:
     return Call("GET", f"/topics/{segment(name)}", lambda r: dict(r.json().get("config") or {}))
 
 
+def look_up_earlier_partitions(name: str, since: datetime) -> Call[set[int]]:
+    """Its result has the partitions that keys may have left since then, as the topic grew."""
+
+    def parse(response: Response) -> set[int]:
+        growths = response.json().get("growths") or []
+        counts = [g["from"] for g in growths if datetime.fromisoformat(g["time"]) >= since]
+        return set(range(max(counts, default=0)))
+
+    return Call("GET", f"/topics/{segment(name)}", parse)
+
+
 def look_up_backlog(queue: str) -> Call[int]:
     return Call("GET", f"/queues/{segment(queue)}", lambda r: int(r.json()["backlog"]))
 

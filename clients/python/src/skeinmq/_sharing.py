@@ -5,8 +5,11 @@ requests have ended or half of all calls are waiting. Each call gets the respons
 got alone, and retries by itself.
 
 The calls of one key form a line. Only the start of a line is ever in flight, and in one request, so
-that no retry or failover can change their order. A call that backs off delays only its own line.
-A call's timeout starts again whenever its line advances, so a long line is slow but does not fail.
+that no retry or failover can change their order. A call's timeout starts again whenever its line
+advances, so a long line is slow but does not fail.
+
+A shared request ends with its slowest partition, so one without a leader delays all of its calls by
+seconds. A call's pause between attempts delays only its own line.
 
 Batches and large records gain nothing from sharing, so they share only to keep a line moving.
 """

@@ -3,7 +3,7 @@
 import random
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from types import EllipsisType
 
@@ -36,6 +36,7 @@ class Stream:
         key: str | EllipsisType,
         headers: Mapping[str, str] | None,
         decode: bool,
+        partitions: Iterable[int] = (),
     ) -> None:
         headers = headers or {}
         has_text_headers = all(isinstance(value, str) for value in headers.values())
@@ -50,6 +51,7 @@ class Stream:
             "from": _format_start(from_),
             "key": key if isinstance(key, str) else None,
             "header": [f"{name}={value}" for name, value in headers.items()],
+            "partition": [str(partition) for partition in sorted(partitions)],
         }
 
         self._lock = threading.Lock()  # guards the rest
