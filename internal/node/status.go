@@ -153,7 +153,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 		Others:      n.peerStatuses,
 		DialError:   n.gossip.DialError,
 		Troubles: func() []topology.Trouble {
-			return slices.Concat(n.troubles(), n.diskPressure.Troubles(), n.archiver.Troubles())
+			return slices.Concat(n.troubles(), n.diskPressure.Troubles(), n.archiver.Troubles(), n.schemas.Troubles())
 		},
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,

@@ -94,12 +94,13 @@ func TestRejectedRetryFindsItsRecords(t *testing.T) {
 // oneSchema is a registry that fails with err.
 type oneSchema struct {
 	producehttp.Schemas
-	err error
+	err   error
+	stale error
 }
 
 func (o oneSchema) Latest(context.Context, string) (core.SchemaVersion, *schema.Schema, error) {
 	s, err := schema.Parse(schema.Avro, `"int"`, nil)
-	return core.SchemaVersion{ID: 1, Version: 1}, s, errors.Join(err, o.err)
+	return core.SchemaVersion{ID: 1, Version: 1}, s.AsStale(o.stale), errors.Join(err, o.err)
 }
 
 func TestRetryWithoutTheRegistry(t *testing.T) {
@@ -122,6 +123,35 @@ func TestRetryWithoutTheRegistry(t *testing.T) {
 		}
 		if r := post(2, "new", topology.ErrUnavailable); r.Code != 503 {
 			t.Errorf("a new request: %d %s", r.Code, r.Body)
+		}
+	})
+}
+
+func TestStaleSchemaRejectsNothingForGood(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t, 3, 1)
+		defer w.end()
+		p := w.nodes[0].producer
+		for _, tc := range []struct {
+			body, key string
+			stale     error
+			want      int
+		}{
+			{body: "true", want: 400},
+			{body: "1", stale: topology.ErrUnavailable, want: 200},
+			{body: "true", stale: topology.ErrUnavailable, want: 503},
+			{body: "true", key: "new", stale: topology.ErrUnavailable, want: 503},
+		} {
+			router, response := httpd.NewRouter(), httptest.NewRecorder()
+			producehttp.NewHandler(producehttp.Config{Appender: p, Budget: p.cfg.Coalescer.Budget(), Schemas: oneSchema{stale: tc.stale}}).Register(router)
+			r := httptest.NewRequest("POST", "/v1/topic/a/messages?schema=latest", strings.NewReader(tc.body))
+			if tc.key != "" {
+				r.Header.Set("Idempotency-Key", tc.key)
+			}
+			router.ServeHTTP(response, r)
+			if response.Code != tc.want {
+				t.Errorf("%+v: %d %s", tc, response.Code, response.Body)
+			}
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/registry/remote"
+	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 	"github.com/skeinmq/skein/internal/metadata/schema"
 	"golang.org/x/sync/errgroup"
@@ -46,6 +47,15 @@ func (e *external) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Sche
 func (e *external) Shared(int32) bool { return false }
 
 func (e *external) Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {
+	v, err := e.resolve(ctx, subject, version)
+	return v.SchemaVersion, err
+}
+
+func (e *external) Latest(ctx context.Context, subject string) (schemacache.Version, error) {
+	return e.resolve(ctx, subject, core.LatestVersion)
+}
+
+func (e *external) resolve(ctx context.Context, subject string, version int32) (schemacache.Version, error) {
 	patience := schemaPatience
 	if version == core.LatestVersion {
 		patience = latestPatience

@@ -3,42 +3,53 @@ package registry
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
 )
 
 const (
 	memoLifetime   = 5 * time.Second
 	memoBytes      = 16 << 20
 	memoEntryBytes = 1 << 10
+	// failureLifetime is how long a failed refresh is reported if no request follows it.
+	failureLifetime = time.Minute
 )
+
+var errSlowRefresh = fmt.Errorf("%w: external schema registry: no response yet", topology.ErrUnavailable)
 
 // memo keeps the successful responses of an external registry, so that its outage stops only the clients
 // that need a schema for the first time.
 //
 //  1. A response is used for memoLifetime.
 //  2. The next caller starts a refresh in the background. Callers wait for it for a limited time, and
-//     then use the old response.
+//     then use the old response, which is marked as stale.
 //  3. If the registry is unavailable, the old response gets another lifetime. Nobody waits for a refresh
-//     that follows soon after.
+//     that follows soon after. The failure is logged, because most callers never see it.
 //  4. Any other error, such as that of a deleted schema, drops the response.
 //
 // Random responses are evicted when it is full. The zero value is empty, and safe for concurrent use.
 type memo struct {
-	mu      sync.Mutex
-	entries map[any]*memoEntry
-	bytes   int
+	logger zerolog.Logger
+
+	mu       sync.Mutex
+	entries  map[any]*memoEntry
+	bytes    int
+	failure  error // of a refresh, unless the registry has responded since
+	failedAt time.Time
 }
 
 // memoEntry is guarded by memo.mu. Only the fields of its refresh change.
 type memoEntry struct {
 	value   core.SchemaVersion
 	expires time.Time
-	failed  bool // it is here because the last refresh failed
+	failure error // of the last refresh
 
 	refreshed chan struct{} // nil until the refresh starts; closed once the entry is replaced or dropped
 	waitUntil time.Time     // for that refresh
@@ -48,23 +59,41 @@ func (e *memoEntry) bytes() int {
 	return memoEntryBytes + len(e.value.Text) + len(e.value.Metadata) + len(e.value.RuleSet)
 }
 
+// staleness returns why the value may be out of date, or nil.
+func (e *memoEntry) staleness() error {
+	if e.failure == nil && e.refreshed != nil {
+		return errSlowRefresh
+	}
+	return e.failure
+}
+
 // A memoLoader asks the registry, and must have a timeout of its own.
 type memoLoader func(context.Context) (core.SchemaVersion, error)
 
 // get returns the response for a comparable key. The caller must not modify it.
-func (m *memo) get(ctx context.Context, key any, patience time.Duration, load memoLoader) (core.SchemaVersion, error) {
+func (m *memo) get(ctx context.Context, key any, patience time.Duration, load memoLoader) (schemacache.Version, error) {
 	e, ok := m.find(ctx, key, patience, load)
 	if ok && e.refreshed != nil && wait.For(e.refreshed, time.Until(e.waitUntil)) {
 		e, ok = m.find(ctx, key, patience, load)
 	}
 	if ok {
-		return e.value, nil
+		return schemacache.Version{SchemaVersion: e.value, Stale: e.staleness()}, nil
 	}
 	v, err := load(ctx)
 	if err == nil {
 		m.put(key, &memoEntry{value: v})
 	}
-	return v, err
+	return schemacache.Version{SchemaVersion: v}, err
+}
+
+// recentFailure returns the error that makes the memo use old responses, or nil.
+func (m *memo) recentFailure() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.failedAt) >= failureLifetime {
+		return nil
+	}
+	return m.failure
 }
 
 // find returns a copy of an entry, and starts its refresh if that is due.
@@ -76,7 +105,7 @@ func (m *memo) find(ctx context.Context, key any, patience time.Duration, load m
 		return memoEntry{}, false
 	}
 	if overdue := time.Since(e.expires); overdue >= 0 && e.refreshed == nil {
-		if e.failed && overdue < memoLifetime {
+		if e.failure != nil && overdue < memoLifetime {
 			patience = 0
 		}
 		e.refreshed = make(chan struct{})
@@ -92,7 +121,8 @@ func (m *memo) refresh(ctx context.Context, key any, old memoEntry, load memoLoa
 	case err == nil:
 		m.put(key, &memoEntry{value: v})
 	case errors.Is(err, topology.ErrUnavailable):
-		m.put(key, &memoEntry{value: old.value, failed: true})
+		m.logger.Warn().Err(err).Msg("the external schema registry is failing; using the schemas that were read earlier")
+		m.put(key, &memoEntry{value: old.value, failure: err})
 	default:
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -116,6 +146,8 @@ func (m *memo) put(key any, e *memoEntry) {
 	}
 	e.expires = time.Now().Add(memoLifetime)
 	m.entries[key] = e
+	m.failure = e.failure
+	m.failedAt = time.Now()
 }
 
 // drop needs m.mu.

@@ -36,14 +36,16 @@ func TestMemoOutlastsAnOutage(t *testing.T) {
 			want     int32
 			wantErr  error
 			wantWait time.Duration
+			stale    bool
+			reported bool
 		}{
 			{name: "unknown during an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout},
 			{name: "first", registry: 1, want: 1},
 			{name: "recent", after: memoLifetime - 1, registry: 2, want: 1},
 			{name: "refreshed", after: 1, registry: 2, want: 2},
-			{name: "the outage begins", after: memoLifetime, registry: hangs, want: 2, wantWait: patience},
-			{name: "during that refresh", registry: hangs, want: 2},
-			{name: "the next refresh", after: timeout + memoLifetime, registry: hangs, want: 2},
+			{name: "the outage begins", after: memoLifetime, registry: hangs, want: 2, wantWait: patience, stale: true},
+			{name: "during that refresh", registry: hangs, want: 2, stale: true},
+			{name: "the next refresh", after: timeout + memoLifetime, registry: hangs, want: 2, stale: true, reported: true},
 			{name: "long after the outage", after: time.Hour, registry: 3, want: 3},
 			{name: "deleted", after: memoLifetime, registry: deleted, wantErr: topology.ErrNotFound},
 			{name: "deleted before an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout},
@@ -54,6 +56,9 @@ func TestMemoOutlastsAnOutage(t *testing.T) {
 			v, err := m.get(t.Context(), "key", patience, load)
 			if waited := time.Since(began); v.ID != step.want || !errors.Is(err, step.wantErr) || waited != step.wantWait {
 				t.Errorf("%s: got schema %d and %v after %v", step.name, v.ID, err, waited)
+			}
+			if errors.Is(v.Stale, topology.ErrUnavailable) != step.stale || (m.recentFailure() != nil) != step.reported {
+				t.Errorf("%s: stale because of %v, and the status has %v", step.name, v.Stale, m.recentFailure())
 			}
 			synctest.Wait()
 		}

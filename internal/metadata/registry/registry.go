@@ -6,10 +6,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
@@ -54,6 +57,7 @@ func New(cfg Config) *Service {
 	var schemas schemacache.Source = source{s.replica}
 	if cfg.External != nil {
 		s.external = &external{Client: cfg.External, access: cfg.Access}
+		s.external.memo.logger = cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
 		schemas = s.external
 	}
 	s.cache = schemacache.New(schemas, cfg.Registerer)
@@ -73,6 +77,21 @@ func (s *Service) Run(ctx context.Context) error {
 
 // Calls returns the handlers of calls from other brokers.
 func (s *Service) Calls() call.Handlers { return s.replica.calls.Calls() }
+
+// Troubles describes a failing external registry for the cluster status.
+func (s *Service) Troubles() []topology.Trouble {
+	if s.external == nil {
+		return nil
+	}
+	err := s.external.memo.recentFailure()
+	if err == nil {
+		return nil
+	}
+	return []topology.Trouble{{
+		What: "it cannot refresh schemas: " + err.Error(),
+		Do:   "Check the registry at schema-registry-url and its credentials. Until it works, the broker uses the schemas that it has read.",
+	}}
+}
 
 // Cache returns the parsed schemas, for converting records. It checks no permissions.
 func (s *Service) Cache() *schemacache.Cache { return s.cache }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 	"github.com/skeinmq/skein/internal/metadata/schema"
 )
@@ -75,6 +76,11 @@ func (s source) Resolve(ctx context.Context, subject string, version int32) (cor
 		subject = v.Target(subject)
 	}
 	return v.Version(subject, version, numbered)
+}
+
+func (s source) Latest(ctx context.Context, subject string) (schemacache.Version, error) {
+	v, err := s.Resolve(ctx, subject, core.LatestVersion)
+	return schemacache.Version{SchemaVersion: v}, err
 }
 
 func (s source) Contains(ctx context.Context, subject string, id int32) (bool, error) {

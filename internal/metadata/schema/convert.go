@@ -66,6 +66,17 @@ func (s *Schema) WithoutEncoder(reason error) *Schema {
 	return &restricted
 }
 
+// AsStale returns a copy of s that was the latest version of its subject until the registry began to fail
+// with cause. A document that it rejects may match a newer version.
+func (s *Schema) AsStale(cause error) *Schema {
+	marked := *s
+	marked.stale = cause
+	return &marked
+}
+
+// Stale returns the cause that was passed to AsStale, or nil.
+func (s *Schema) Stale() error { return s.stale }
+
 // Encode validates a JSON document and appends it to dst as a record of at most limit bytes. A
 // document that does not match the schema yields a *FieldError. On error, dst is returned unchanged.
 func (e *Encoder) Encode(dst, document []byte, limit int) ([]byte, error) {

@@ -78,6 +78,7 @@ type Schema struct {
 	totalBytes int         // of the text, with that of all references
 	separators int         // likewise; they approximate the number of declarations
 	noEncoder  error       // see WithoutEncoder
+	stale      error       // see AsStale
 
 	shape [sha256.Size]byte // see Equivalent
 	flaw  error             // see Flaw

@@ -91,6 +91,9 @@ func encode(r *request, part, message string, document []byte) ([]byte, error) {
 	if err == nil {
 		framed, err = encoder.Encode(nil, document, serde.MaxDecodedBytes)
 	}
+	if err != nil && s.Stale() != nil {
+		return nil, fmt.Errorf("%s: %v; a newer version may exist: %w", part, err, s.Stale())
+	}
 	if err != nil {
 		return nil, core.Invalid("%s: %v", part, err)
 	}

@@ -73,6 +73,8 @@ func writeError(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		httpd.RefuseError(w, err)
+	case violation != nil && violation.stale != nil:
+		httpd.RefuseError(w, fmt.Errorf("%v; a newer version may exist: %w", violation, violation.stale))
 	case violation != nil:
 		w.Header().Set(httpd.ReasonHeader, "schema-violation")
 		httpd.RefuseWith(w, http.StatusBadRequest, violation.Error(), violation.members())

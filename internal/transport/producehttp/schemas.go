@@ -111,6 +111,9 @@ func (p *Handler) findPartEncoder(ctx context.Context, parameter, subject string
 		return e, fmt.Errorf("%s=%s: subject %q: %w", parameter, c.version, subject, err)
 	}
 	if e.Encoder, err = e.schema.Encoder(e.id, c.message); err != nil {
+		if stale := e.schema.Stale(); stale != nil {
+			return e, fmt.Errorf("%s=%s: %v; a newer version may exist: %w", parameter, c.version, err, stale)
+		}
 		return e, core.Invalid("%s=%s: %v", parameter, c.version, err)
 	}
 	return e, nil
@@ -268,7 +271,7 @@ func (c *converter) encode(e partEncoder, part string, document []byte) (_ []byt
 	case errors.Is(err, schema.ErrTooLarge):
 		return nil, fmt.Errorf("record %d: the encoded %s exceeds %d bytes: %w", c.records, part, c.limit, topology.ErrTooLarge)
 	case err != nil:
-		return nil, &schemaViolation{record: c.records, part: part, schemaID: e.id, evolved: e.evolved, err: err}
+		return nil, &schemaViolation{record: c.records, part: part, schemaID: e.id, evolved: e.evolved, stale: e.schema.Stale(), err: err}
 	case int64(c.kept) > c.p.cfg.MaxRequestBytes:
 		return nil, fmt.Errorf("the encoded records exceed %d bytes; send fewer per request: %w", c.p.cfg.MaxRequestBytes, topology.ErrTooLarge)
 	}
@@ -292,7 +295,8 @@ type schemaViolation struct {
 	record   int // counted from 1
 	part     string
 	schemaID int32
-	evolved  bool // as in partEncoder
+	evolved  bool  // as in partEncoder
+	stale    error // see schema.Schema.Stale; with it, the record is not known to be invalid
 	err      error
 }
 

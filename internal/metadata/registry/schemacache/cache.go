@@ -46,8 +46,18 @@ type Source interface {
 	Shared(id int32) bool
 	// Resolve is a Resolver.
 	Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error)
+	// Latest returns the latest version of a subject that is known.
+	Latest(ctx context.Context, subject string) (Version, error)
 	// Contains reports whether a version of the subject that is not deleted has the id.
 	Contains(ctx context.Context, subject string, id int32) (bool, error)
+}
+
+// Version is a response of a registry.
+type Version struct {
+	core.SchemaVersion
+	// Stale is nil, or the reason why the registry has not confirmed this earlier response. It matches
+	// topology.ErrUnavailable.
+	Stale error
 }
 
 // Cache is safe for concurrent use.
@@ -196,17 +206,25 @@ func (c *Cache) fetch(ctx context.Context, ref schema.Ref) (s schema.Registered,
 	return s, err
 }
 
-// Latest returns the latest version of a subject.
+// Latest returns the latest version of a subject. While the registry is unavailable, it may return the last
+// one that it knows, marked with schema.Schema.AsStale.
 func (c *Cache) Latest(ctx context.Context, subject string) (core.SchemaVersion, *schema.Schema, error) {
-	v, err := c.source.Resolve(ctx, subject, core.LatestVersion)
+	v, err := c.source.Latest(ctx, subject)
 	if err != nil {
-		return v, nil, err
+		return v.SchemaVersion, nil, err
 	}
+	parsed, err := c.parseUnlessRecent(ctx, v.SchemaVersion)
+	if err == nil && v.Stale != nil {
+		parsed = parsed.AsStale(v.Stale)
+	}
+	return v.SchemaVersion, parsed, err
+}
+
+func (c *Cache) parseUnlessRecent(ctx context.Context, v core.SchemaVersion) (*schema.Schema, error) {
 	if e := c.get(c.versionKey(v.Subject, v.ID)); e.parsed != nil && e.source.Equal(v.Schema) && time.Now().Before(e.expires) {
-		return v, e.parsed, nil
+		return e.parsed, nil
 	}
-	parsed, err := c.Parse(ctx, v, c.source.Resolve)
-	return v, parsed, err
+	return c.Parse(ctx, v, c.source.Resolve)
 }
 
 // InSubject returns the schema with an id, if it is a version of the subject.

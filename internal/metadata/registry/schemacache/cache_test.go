@@ -42,6 +42,11 @@ func (r *registry) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Sche
 
 func (r *registry) Shared(int32) bool { return false }
 
+func (r *registry) Latest(ctx context.Context, subject string) (Version, error) {
+	v, err := r.Resolve(ctx, subject, core.LatestVersion)
+	return Version{SchemaVersion: v}, err
+}
+
 func (r *registry) Resolve(ctx context.Context, _ string, version int32) (core.SchemaVersion, error) {
 	s, err := r.Schema(ctx, version)
 	return core.SchemaVersion{ID: version, Version: version, Schema: s}, err
