@@ -143,7 +143,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 			}
 			return err
 		}
-		if len(g.Unreadable) > 0 && !errors.Is(err, errNotStored) {
+		if g.ReadFailed {
 			unreadable = err
 		}
 		if needsTokens && len(g.Offsets) > 0 {

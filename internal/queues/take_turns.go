@@ -24,6 +24,7 @@ func (tk *take) readInTurn(ctx context.Context, c *cursor, turns []topology.Offs
 			isRequestsFault := ctx.Err() != nil || errors.Is(err, topology.ErrBusy)
 			if err != nil && !isRequestsFault {
 				g.Unreadable = ascending[:1] // neither the archive nor a bad file may hold up other records (A6)
+				g.ReadFailed = !errors.Is(err, errNotStored)
 			}
 			return nil, 0, err
 		}

@@ -102,6 +102,9 @@ type entry struct {
 	timer  int32           // its index in Machine.timers, while it is leased or waiting
 	dirty  bool
 
+	// readFailures counts the failed reads of its record in a row (unreadable.go).
+	readFailures uint8
+
 	// excused means that the brokers may have kept the worker from extending its lease (crashes.go).
 	excused bool
 	// storedDue, unless it is 0, is the deadline of its lease in the log. It is at least Due (Queue.extend).

@@ -13,9 +13,6 @@ import (
 // reasonExpired is the reason of a delivery whose lease has expired.
 const reasonExpired = "the lease expired"
 
-// unreadableDelay is how long an entry waits whose record cannot be read now.
-const unreadableDelay = 500 * time.Millisecond
-
 // closeDelay outlasts the fetches that a Kafka client leaves waiting when it stops polling.
 const closeDelay = time.Second
 
@@ -31,6 +28,7 @@ type Grant struct {
 
 	Gone       []topology.Offset // permanently without a record (Q3)
 	Unreadable []topology.Offset // for now
+	ReadFailed bool              // Unreadable is due to an error, and not to a download in progress
 }
 
 // Lease leases those offsets of g that are still ready (Q2). The runs ascend.
@@ -46,7 +44,7 @@ func (q *Queue) Lease(g *Grant) []core.LeasedRun {
 	}
 	for _, offset := range g.Unreadable {
 		if e := q.entries.active[offset]; e != nil && e.State == ready {
-			q.readyAfter(e, e.fields, unreadableDelay)
+			q.postponeUnreadable(e, g.ReadFailed)
 		}
 	}
 	started := make([]*entry, 0, 16)

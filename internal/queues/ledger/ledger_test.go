@@ -178,6 +178,33 @@ func TestUnreadableRecordBlocksNoOther(t *testing.T) {
 	w.check(w.receive(0)[0].count == 1, "the attempt was counted")
 }
 
+func TestFailedReadsBackOff(t *testing.T) {
+	for earlier, want := range map[string]string{"": reasonUnreadable, "boom": reasonUnreadable + "; earlier: boom"} {
+		w := withRecords(t, "", 0)
+		reason := func() string { return w.q().Job(w.records[0]).Reason }
+		if earlier != "" {
+			w.q().Settle([]Ref{w.receive(0)[0].Ref}, core.Settlement{Verdict: core.VerdictNack, Reason: earlier, Delay: new(time.Duration(0))})
+		}
+		failFor := func(seconds time.Duration) {
+			p := w.prepare(1, 1)
+			w.check(len(p.Ready) == 1, "the job is not due")
+			w.q().Lease(&Grant{Reset: p.Reset, Unreadable: p.Ready, ReadFailed: true})
+			w.check(reason() == want, "the reason is "+reason())
+			w.advance(seconds * time.Second)
+			w.receive()
+			w.advance(time.Millisecond)
+		}
+		for _, seconds := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
+			failFor(seconds)
+		}
+		w.write()
+		w.failover()
+		failFor(30)
+		w.receive(0)
+		w.check(reason() == earlier, "the delivered job has the reason "+reason())
+	}
+}
+
 func TestQ4StuckRecordBlocksNoOther(t *testing.T) {
 	w := withRecords(t, `{"maxLeased":2}`, make([]uint64, 3000)...)
 	list := w.receive(0, 1)

@@ -67,6 +67,7 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 	f.State = leased
 	f.Due = q.deadline(lease)
 	f.Deliveries++
+	f.forgetUnreadable()
 	f.Lease = holder.ID
 	f.Worker = holder.Worker
 	f.Started = q.m.now
