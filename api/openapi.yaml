@@ -1742,7 +1742,9 @@ paths:
         1,000 records and 2 MiB by default. With `wait`, a read at the end of the partition waits for new records.
 
         Continue at the offset `next`. Reads skip the markers and aborted records of transactions, so a page can be
-        empty although `next` advances.
+        empty although `next` advances. A page can also end early at records that are still being downloaded from
+        the archive. With `last` it waits for up to four downloads first. Only a `next` that has reached
+        `highWatermark` shows that nothing is left.
 
         `last` counts from the end of the committed records, without the margin of a restore. While a transaction is
         open, `highWatermark` is the stable offset. In a 416 for an offset beyond the end, it is the offset after

@@ -56,12 +56,17 @@ const maxDownloads = 4
 func (rd *Reader) withDownload(ctx context.Context, log topology.LogID, from topology.Offset, read func() error) error {
 	err := read()
 	for downloads := 0; errors.Is(err, ErrPending) && downloads < maxDownloads; downloads++ {
-		localStart, _ := rd.cfg.Archive.LocalStart(log)
-		_, err = rd.cfg.Archive.Read(ctx, log, from, max(localStart, from+1), 1, true)
-		if err != nil {
+		if err := rd.awaitDownload(ctx, log, from); err != nil {
 			return err
 		}
 		err = read()
 	}
+	return err
+}
+
+// awaitDownload waits for a limited time until an archived offset can be read.
+func (rd *Reader) awaitDownload(ctx context.Context, log topology.LogID, at topology.Offset) error {
+	localStart, _ := rd.cfg.Archive.LocalStart(log)
+	_, err := rd.cfg.Archive.Read(ctx, log, at, max(localStart, at+1), 1, true)
 	return err
 }

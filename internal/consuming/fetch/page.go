@@ -65,11 +65,7 @@ func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, margins topol
 // ReadPage reads from an offset up to the limits of q or the stable offset. The caller must release
 // the buffer of the page.
 func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (*core.FetchResult, *Response, error) {
-	var p *page
-	err := rd.withDownload(ctx, q.Topic.Log(q.Partition), from, func() (err error) {
-		p, err = rd.tryPage(ctx, q, from)
-		return err
-	})
+	p, err := rd.awaitPage(ctx, q, from)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,6 +75,33 @@ func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topol
 		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
 	}
 	return res, p.Response, nil
+}
+
+// awaitPage is tryPage with up to maxDownloads waits for the archive, during which it holds no memory (A6).
+//
+// Most readers continue after a page that ends at a download. One that asks for the last records expects
+// them in one response, so its page is dropped, and read again after the download.
+func (rd *Reader) awaitPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (*page, error) {
+	log := q.Topic.Log(q.Partition)
+	wantsLast := q.Start.Kind == core.FromEnd && q.Start.Last > 0
+	for range maxDownloads {
+		p, err := rd.tryPage(ctx, q, from)
+		switch {
+		case errors.Is(err, ErrPending):
+			if err := rd.awaitDownload(ctx, log, from); err != nil {
+				return nil, err
+			}
+		case err == nil && p.pending && wantsLast:
+			missing := p.next
+			p.Response.Release()
+			if rd.awaitDownload(ctx, log, missing) != nil {
+				return rd.tryPage(ctx, q, from) // leave the error to the next page
+			}
+		default:
+			return p, err
+		}
+	}
+	return rd.tryPage(ctx, q, from)
 }
 
 // tryPage waits for memory, but not for the archive.
@@ -137,6 +160,7 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID) e
 	defer turn.Release()
 	r, err := rd.readForPage(ctx, p, &turn)
 	p.omitted += r.Omitted
+	p.pending = errors.Is(err, ErrPending)
 	if _, whole := p.Encoder.(core.BatchEncoder); whole && p.resolved && err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < p.next {
 		r.Batches, err = work.trimFirst(r.Batches, p.next)
 	}
@@ -189,6 +213,7 @@ type page struct {
 	damaged   []data.OffsetRange
 	count     int // records
 	full      bool
+	pending   bool // it ends at records that are being downloaded
 	resolved  bool // the client did not name the first offset, so it cannot skip earlier records
 
 	work        *Scratch
