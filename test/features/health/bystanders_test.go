@@ -20,7 +20,9 @@ import (
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // The bystanders' topics, which nuisances share where they can.
@@ -69,6 +71,7 @@ type bystander struct {
 	name  string
 	topic string
 	key   string // if set, the only key that it writes or reads
+	like  string // if set, the bystander whose waits it shares
 
 	produce produceFunc
 	consume consumeFunc
@@ -111,7 +114,7 @@ func (s *scene) newBystanders() []bystander {
 		{name: feedProducer, topic: eventsTopic, key: feed, produce: produceOverHTTP(api, eventsTopic)},
 
 		{name: httpConsumer, topic: eventsTopic, consume: consumeOverHTTP(api)},
-		{name: kafkaConsumer, topic: eventsTopic, consume: consumeOverKafka(p, kgo.ConsumerGroup(kafkaConsumer))},
+		{name: kafkaConsumer, topic: eventsTopic, consume: consumeInKafkaGroup(p)},
 		{name: committedReader, topic: eventsTopic, consume: consumeOverKafka(p, readCommitted)},
 		{name: goConsumer, topic: eventsTopic, consume: consumeInGo(library)},
 		{name: feed, topic: eventsTopic, key: feed, consume: followFeed(p)},
@@ -242,6 +245,40 @@ func consumeOverKafka(p *process, option kgo.Opt) consumeFunc {
 		fetches.EachRecord(func(r *kgo.Record) { receive(string(r.Value)) })
 		return fetches.Err()
 	}
+}
+
+// consumeInKafkaGroup sends its own commits. Those of franz-go wait for a mutex during a rebalance,
+// which stops virtual time.
+func consumeInKafkaGroup(p *process) consumeFunc {
+	c := p.kafka(kgo.ConsumeTopics(eventsTopic), kgo.ConsumerGroup(kafkaConsumer), kgo.DisableAutoCommit())
+	return func(ctx context.Context, receive func(string)) error {
+		fetches := c.PollFetches(ctx)
+		fetches.EachRecord(func(r *kgo.Record) { receive(string(r.Value)) })
+		errs := []error{fetches.Err()}
+		fetches.EachTopic(func(t kgo.FetchTopic) { errs = append(errs, commitOverKafka(ctx, c, t)) })
+		return errors.Join(errs...)
+	}
+}
+
+func commitOverKafka(ctx context.Context, c *kgo.Client, fetched kgo.FetchTopic) error {
+	topic := kmsg.OffsetCommitRequestTopic{Topic: fetched.Topic, TopicID: fetched.TopicID}
+	for _, p := range fetched.Partitions {
+		if len(p.Records) > 0 {
+			last := p.Records[len(p.Records)-1]
+			next := kmsg.OffsetCommitRequestTopicPartition{Partition: p.Partition, Offset: last.Offset + 1, LeaderEpoch: last.LeaderEpoch}
+			topic.Partitions = append(topic.Partitions, next)
+		}
+	}
+	if len(topic.Partitions) == 0 {
+		return nil
+	}
+	request := kmsg.OffsetCommitRequest{Group: kafkaConsumer, Topics: []kmsg.OffsetCommitRequestTopic{topic}}
+	request.MemberID, request.Generation = c.GroupMetadata()
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
 }
 
 func consumeInGo(c *client.Client) consumeFunc {

@@ -116,10 +116,11 @@ func allOf(checks ...check) check {
 // cannot show that, because they got their connections and slots before the nuisance began.
 func admitsNewcomers(use func(p *process, broker int) error) check {
 	return func(s *scene) (err error) {
-		for i := 0; i < 3*s.Size() && err == nil; i++ {
+		brokers := s.Running() // another nuisance may have killed one
+		for i := 0; i < 3*len(brokers) && err == nil; i++ {
 			p := s.newProcess()
 			defer p.kill() // only at the end, or the next one would get its place
-			err = use(p, i%s.Size())
+			err = use(p, brokers[i%len(brokers)].Ordinal())
 		}
 		if err != nil {
 			return fmt.Errorf("a new client: %w", err)

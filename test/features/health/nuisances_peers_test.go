@@ -57,7 +57,7 @@ func restartsWithSlowDNS() nuisance {
 	return nuisance{
 		name:    "restarts-with-slow-dns",
 		brokers: 3,
-		uses:    []string{usesDNS, usesQuorum},
+		uses:    []string{usesDNS, usesQuorum, usesRestart},
 		setup:   ns.listByName,
 		start: func(s *scene) {
 			ns.isHealthy.Store(false)
@@ -94,7 +94,7 @@ func brokerDiesWithoutDNS() nuisance {
 	return nuisance{
 		name:    "broker-dies-without-dns",
 		brokers: 3,
-		uses:    []string{usesDNS, usesQuorum},
+		uses:    []string{usesDNS, usesQuorum, usesRestart},
 		setup:   ns.listByName,
 		start: func(s *scene) {
 			ns.fail()

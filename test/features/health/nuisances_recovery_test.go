@@ -30,7 +30,7 @@ func emptyBrokersAfterARecovery() nuisance {
 	return nuisance{
 		name:    "empty-brokers-after-a-recovery",
 		brokers: 3,
-		uses:    []string{usesQuorum, usesDisk, usesDNS},
+		uses:    []string{usesQuorum, usesDisk, usesDNS, usesRestart},
 		prepare: func(s *scene) {
 			s.Broker(0).Create(recoveredTopic, recoveredPartitions)
 			readers = s.newProcess()

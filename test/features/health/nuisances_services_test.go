@@ -47,6 +47,8 @@ func registryHangs() nuisance {
 	return nuisance{
 		name: "registry-hangs", strict: true, flags: []string{"--schema-registry-url=http://" + receiverAddr + "/registry"},
 		lasts: 80 * time.Second, // a parsed schema is refreshed after a minute
+		// A restarted broker has used no schema.
+		excludes: []string{usesRestart},
 		prepare: func(s *scene) {
 			const version = `{"subject":"sales-value","version":1,"id":7,"schema":"\"string\""}`
 			s.receiver.Handle("/registry/", down.serve(version))
@@ -93,6 +95,8 @@ func identityProviderHangs() nuisance {
 	oldKey, newKey := newSigningKey("old"), newSigningKey("new")
 	return nuisance{
 		name: "identity-provider-hangs", strict: true, uses: []string{usesAccounts}, lasts: 80 * time.Second, // keys are refreshed after a minute
+		// A restarted broker has no keys.
+		excludes: []string{usesRestart},
 		setup: func(st *stage) {
 			ca, err := certs.NewAuthority("CA", time.Now().Add(year))
 			if err == nil {

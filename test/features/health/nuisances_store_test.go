@@ -153,7 +153,7 @@ var hasRunTheRetry = shows("GET /v1/queues/"+historyWorker, `"retrying":0,`)
 func restartWithoutStore() nuisance {
 	b := bucket{storetest.NewMemory()}
 	n := b.nuisance("restart-without-store")
-	n.uses = append(n.uses, usesQuorum)
+	n.uses = append(n.uses, usesQuorum, usesRestart)
 	n.waits = failover
 	n.lasts = retryAfter + 20*time.Second
 	n.prepare = evictARetry
@@ -215,7 +215,7 @@ func storeDeniesOneSubscription() nuisance {
 			})
 		}
 		s.guests = append(s.guests,
-			bystander{name: group, topic: eventsTopic, consume: consume},
+			bystander{name: group, like: goConsumer, topic: eventsTopic, consume: consume},
 			bystander{name: "kafka-historian", topic: eventsTopic, consume: consumeOverKafka(s.bystanders, kgo.ConsumeTopics(tieredTopic, eventsTopic))},
 		)
 	}

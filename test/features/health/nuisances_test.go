@@ -17,7 +17,10 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-var alone = flag.Bool("alone", false, "run each nuisance alone")
+var (
+	alone      = flag.Bool("alone", false, "run each nuisance alone")
+	chosenPair = flag.String("pair", "", "the two nuisances to run, as A,B, instead of those that each seed draws")
+)
 
 // A nuisance is something ordinary that happens to one client, job, disk or connection, and does not
 // heal by itself. Only name and start are required. The functions run on the test's goroutine, in the
@@ -28,6 +31,8 @@ type nuisance struct {
 	flags   []string // of all brokers
 	// uses names what it cannot share with another nuisance, such as usesDisk.
 	uses []string
+	// excludes names what another nuisance must not use, although this one does not use it either.
+	excludes []string
 
 	setup   func(*stage) // before the brokers start
 	prepare func(*scene) // before the bystanders start
@@ -60,6 +65,7 @@ const (
 	usesWorker = "worker" // it configures, stops or crashes goWorker
 
 	usesAccounts = "accounts" // it needs authentication on, or off
+	usesRestart  = "restart"  // it restarts a broker
 )
 
 // nuisances returns new rows, whose closures may keep the state of one run.
@@ -69,7 +75,7 @@ func nuisances() []nuisance {
 
 // conflicts reports whether two nuisances cannot run together.
 func conflicts(a, b nuisance) bool {
-	if a.name == b.name || slices.ContainsFunc(a.uses, func(use string) bool { return slices.Contains(b.uses, use) }) {
+	if a.name == b.name || overlap(a.uses, b.uses) || overlap(a.excludes, b.uses) || overlap(a.uses, b.excludes) {
 		return true
 	}
 	for _, setting := range a.flags {
@@ -80,6 +86,10 @@ func conflicts(a, b nuisance) bool {
 		}
 	}
 	return false
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(text string) bool { return slices.Contains(b, text) })
 }
 
 func TestEachNuisance(t *testing.T) {
@@ -122,7 +132,7 @@ func TestPairsOfNuisances(t *testing.T) {
 	runPair := func(size int, seed uint64, a, b string) {
 		t.Run(fmt.Sprintf("brokers=%d/seed=%d,%s,%s", size, seed, a, b), func(t *testing.T) { runNuisances(t, size, seed, a, b) })
 	}
-	if !seeds.Chosen() {
+	if !seeds.Chosen() && *chosenPair == "" {
 		for _, pair := range fixedPairs {
 			runPair(pair.size, 1, pair.a, pair.b)
 		}
@@ -131,6 +141,9 @@ func TestPairsOfNuisances(t *testing.T) {
 	for _, seed := range seeds.Range(1, 1) {
 		for _, size := range []int{1, 3} {
 			a, b := drawPair(rand.New(rand.NewPCG(seed, uint64(size))), size)
+			if *chosenPair != "" {
+				a, b, _ = strings.Cut(*chosenPair, ",")
+			}
 			runPair(size, seed, a, b)
 		}
 	}

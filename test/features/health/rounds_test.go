@@ -183,7 +183,7 @@ func (p *progress) allow(n nuisance) {
 		}
 	}
 	for _, a := range p.accounts {
-		a.allowance = min(a.allowance+n.waits[a.name]+n.waits[everyone], untilCured)
+		a.allowance = min(a.allowance+n.waits[a.name]+n.waits[a.like]+n.waits[everyone], untilCured)
 	}
 }
 
