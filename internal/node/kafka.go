@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 )
 
@@ -90,7 +91,16 @@ func (c kafkaCluster) ID() uuid.UUID { return c.owner.ClusterID() }
 
 func (c kafkaCluster) Level() topology.FeatureLevel { return c.featureLevel() }
 
-func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.members.Size()) }
+// CutOff is false while every range has a quorum, even among a minority of the brokers. After a forced
+// recovery, one survivor serves them all.
+func (c kafkaCluster) CutOff() bool {
+	if len(c.Live())+1 >= topology.Majority(c.members.Size()) {
+		return false
+	}
+	routes := c.owner.Routes()
+	lacksQuorum := func(r ownership.Route) bool { return !c.quorum.reachesLeader(r.Generation) }
+	return len(routes) == 0 || slices.ContainsFunc(routes, lacksQuorum)
+}
 
 func (c kafkaCluster) CatchUp(ctx context.Context) error { return c.catalogue.CatchUp(ctx) }
 

@@ -26,22 +26,25 @@ const (
 // O8: after a recovery, the survivor serves the Kafka groups until the new brokers have copied their
 // logs. Narrow links make that take a while.
 func emptyBrokersAfterARecovery() nuisance {
-	var readers *process
 	return nuisance{
 		name:    "empty-brokers-after-a-recovery",
 		brokers: 3,
 		uses:    []string{usesQuorum, usesDisk, usesDNS, usesRestart},
 		prepare: func(s *scene) {
 			s.Broker(0).Create(recoveredTopic, recoveredPartitions)
-			readers = s.newProcess()
-			s.commitLargeOffsets(kadm.NewClient(readers.kafka()))
+			p := s.newProcess()
+			defer p.kill()
+			s.commitLargeOffsets(kadm.NewClient(p.kafka()))
 			s.recoverFromBrokerZero()
+			s.expect("serving Kafka alone", leadsOverKafka)
 		},
 		start: func(s *scene) {
 			for group := range recoveredGroups {
-				admin := kadm.NewClient(readers.kafka())
-				readers.run(func() {
-					if outage := longestGroupOutage(readers.ctx, admin, fmt.Sprint(group)); outage > 3*time.Second {
+				reader := s.newProcess() // one host with all readers would exceed its share of the connections
+				defer reader.kill()
+				admin := kadm.NewClient(reader.kafka())
+				reader.run(func() {
+					if outage := longestGroupOutage(reader.ctx, admin, fmt.Sprint(group)); outage > 3*time.Second {
 						s.t.Errorf("group %d was unavailable for %s", group, outage)
 					}
 				})
@@ -51,7 +54,6 @@ func emptyBrokersAfterARecovery() nuisance {
 				s.ReplaceDisk(i)
 			}
 			s.AwaitSettled()
-			readers.kill()
 		},
 		waits: failover, // the ranges move to the new brokers
 		cure:  func(s *scene) { s.Network.Heal() },
@@ -87,6 +89,21 @@ func (s *scene) recoverFromBrokerZero() {
 	s.must(err)
 	s.do("POST /v1/cluster/recover", string(body))
 	s.AwaitReady()
+}
+
+// leadsOverKafka checks that Kafka's metadata names the survivor as the leader.
+func leadsOverKafka(s *scene) error {
+	p := s.newProcess()
+	defer p.kill()
+	topics, err := kadm.NewClient(p.kafka()).ListTopics(p.ctx, recoveredTopic)
+	if err != nil {
+		return err
+	}
+	partition, found := topics[recoveredTopic].Partitions[0]
+	if !found || partition.Leader != 0 {
+		return fmt.Errorf("the survivor does not lead the partition: %+v", partition)
+	}
+	return nil
 }
 
 // longestGroupOutage reads a group's offset until ctx ends, and returns the longest time from the
