@@ -22,8 +22,9 @@ const (
 	maxDrain = time.Second
 	// resultWait keeps a call for the result of step 5 within the timeout of peer calls.
 	resultWait = 2 * time.Second
-	// pageBytes keeps a page of that result within the size limit of peer calls.
-	pageBytes = 1 << 20
+	// pageBytes is the size of a page of that result. Pings wait behind a page on their connection, so
+	// a large one on a narrow link would make its sender seem down, and be lost at every attempt.
+	pageBytes = 32 << 10
 )
 
 // leader does one broker's part of a cut.
