@@ -32,6 +32,10 @@ func visit(t *testing.T, b *nodetest.Broker) *visitor {
 	return &visitor{t, b.URL, http.Client{Jar: jar}}
 }
 
+func visitAt(t *testing.T, c *nodetest.Cluster, broker int) *visitor {
+	return &visitor{t, c.URL(broker), *c.HTTP}
+}
+
 // want sends "METHOD path [form]" and checks the status and a text of the page that it leads to.
 func (v *visitor) want(request string, status int, text string, headers ...string) string {
 	v.t.Helper()

@@ -22,10 +22,6 @@ import (
 	"github.com/skeinmq/skein/internal/transport/console"
 )
 
-func visitAt(t *testing.T, c *nodetest.Cluster, broker int) *visitor {
-	return &visitor{t, c.URL(broker), *c.HTTP}
-}
-
 var (
 	tags       = regexp.MustCompile(`(?s)<small.*?</small>|<[^>]*>`)
 	statistic  = regexp.MustCompile(`(?s)<dt>([^<]*)</dt>(.*?)</dd>`)
