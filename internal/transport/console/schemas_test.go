@@ -113,8 +113,9 @@ func TestRecordsAreDecodedWithAnOutsideRegistry(t *testing.T) {
 	}
 	v.want("GET "+links[0], 200, `"total"`)
 
+	register(registry, "unread-value", `"null"`) // the broker keeps the schemas that the pages have read
 	registry.Stop()
-	b.Add("t", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x02")})
+	b.Add("t", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x03")})
 	if page := v.want("GET /ui/topic?topic=t&q=total", 200, "searched without decoding"); strings.Contains(page, "Search complete") {
 		t.Error("a search that could not decode a record is complete")
 	}
