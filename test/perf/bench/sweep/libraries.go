@@ -28,7 +28,7 @@ import (
 //	output QUEUE TOPIC OUTPUT   receives a job, and writes and commits its output
 var libraries = []string{"go", "node", "python"}
 
-var programs = map[string][]string{"node": {"node", "call.js"}, "python": {"python3", "call.py"}}
+var programs = map[string][]string{"node": {"node", "call.js"}, "python": {"python3", "timed_call.py"}}
 
 const needle = `"needle"`
 
