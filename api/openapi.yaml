@@ -7046,9 +7046,10 @@ components:
         relayedPeer: { type: integer, minimum: 0, description: Ordinal of a peer that this broker reaches only through a relay. }
         fails:
           type: string
-          enum: [writes, reads, peers, clients, replication]
+          enum: [writes, reads, peers, clients, topics, replication]
           description: >-
             The work that fails; absent if the broker does all of it. With `peer`, only connections to that broker fail.
+            With `topics`, the topics that fill its disk take no records.
             `replication` is what a leader reports of a follower, so only the cluster status has it.
       additionalProperties: false
     Replica:

@@ -44,6 +44,7 @@ usage of the contacted broker. The exit code is 1 if:
 
   - that broker is unreachable, or any broker is impaired or not ready;
   - a broker fails to write or read its disk, or to connect over TLS;
+  - a topic takes no records, because disk space is short;
   - a replica keeps falling behind its leader;
   - a range waits for a quorum;
   - a replica stays disconnected, or a range stays without a leader, for 3 seconds.

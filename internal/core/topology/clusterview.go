@@ -82,6 +82,10 @@ const (
 	WorkPeers   Work = "peers"   // connecting to Trouble.Peer, or without one to any broker
 	WorkClients Work = "clients" // accepting clients' connections
 
+	// WorkTopics is accepting records for the topics that fill its disk. The broker still stores and
+	// replicates the others, so unlike WorkWrites this does not count against a quorum.
+	WorkTopics Work = "topics"
+
 	// WorkReplication is storing what its leaders send it (P22). Only they can tell, so it appears in the
 	// cluster status, but not in a broker's own.
 	WorkReplication Work = "replication"

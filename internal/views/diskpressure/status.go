@@ -40,11 +40,12 @@ func (m *Monitor) diskTrouble(v *verdict) topology.Trouble {
 			stopped = append(stopped, t.Name)
 		}
 	}
-	what += ". Its largest topics are " + strings.Join(largest, ", ")
+	trouble := topology.Trouble{What: what + ". Its largest topics are " + strings.Join(largest, ", "), Do: m.cure(v)}
 	if len(stopped) > 0 {
-		what += ". Producers of " + strings.Join(stopped, ", ") + " get 507, and any dead letters that go there wait"
+		trouble.What += ". Producers of " + strings.Join(stopped, ", ") + " get 507, and any dead letters that go there wait"
+		trouble.Fails = topology.WorkTopics
 	}
-	return topology.Trouble{What: what, Do: m.cure(v)}
+	return trouble
 }
 
 // describeKeeper says why a topic's records are still there.

@@ -150,6 +150,8 @@ func TestJobsWaitForAStoppedDeadLetterTopic(t *testing.T) {
 		time.Sleep(2 * time.Second)
 
 		c.wantStatus("Producers of dlq.mails get 507, and any dead letters that go there wait")
+		const stopsTopics = `"fails":"topics"`
+		c.wantStatus(stopsTopics)
 		written := c.letters("mails")
 		q := c.queue("mails")
 		if written+int64(q.StuckDeadLetters) != dead || !strings.Contains(q.DeadLetterError, "dlq.mails") {
@@ -162,6 +164,7 @@ func TestJobsWaitForAStoppedDeadLetterTopic(t *testing.T) {
 
 		c.setFreeSpace(0, 1<<30)
 		c.await("the remaining letters", func() bool { return c.letters("mails") == dead-written })
+		c.await("a status without failures", func() bool { return !strings.Contains(c.ok("GET /v1/cluster", "").Body, stopsTopics) })
 	}, shortWeek)
 }
 
