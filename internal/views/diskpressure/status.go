@@ -10,8 +10,11 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// namedTopics is how many of a disk's topics its status names.
-const namedTopics = 3
+// The status of a disk names so many of its largest topics, and of those that it stops.
+const (
+	namedTopics        = 3
+	namedStoppedTopics = 10
+)
 
 // Troubles describes this broker's disk if that is strained. Every cure that it suggests works on a full disk.
 func (m *Monitor) Troubles() []topology.Trouble {
@@ -32,20 +35,31 @@ func (m *Monitor) diskTrouble(v *verdict) topology.Trouble {
 		return topology.Trouble{What: what, Do: enlargeCure}
 	}
 
-	var largest, stopped []string
+	var largest []string
 	for _, f := range v.topics[:min(namedTopics, len(v.topics))] {
 		t, _ := m.cfg.Topics.ByID(f.topic)
 		largest = append(largest, fmt.Sprintf("%s (%s, %s)", t.Name, units.RoundSize(f.bytes), m.describeKeeper(v, f)))
-		if v.reports[m.cfg.Self].Objections[f.topic] != "" {
-			stopped = append(stopped, t.Name)
-		}
 	}
 	trouble := topology.Trouble{What: what + ". Its largest topics are " + strings.Join(largest, ", "), Do: m.cure(v)}
-	if len(stopped) > 0 {
+	if stopped := m.stoppedTopics(v); len(stopped) > 0 {
 		trouble.What += ". Producers of " + strings.Join(stopped, ", ") + " get 507, and any dead letters that go there wait"
 		trouble.Fails = topology.WorkTopics
 	}
 	return trouble
+}
+
+// stoppedTopics names the topics that this disk objects to, largest first.
+func (m *Monitor) stoppedTopics(v *verdict) (names []string) {
+	for _, f := range v.topics {
+		if v.reports[m.cfg.Self].Objections[f.topic] != "" {
+			t, _ := m.cfg.Topics.ByID(f.topic)
+			names = append(names, t.Name)
+		}
+	}
+	if unnamed := len(names) - namedStoppedTopics; unnamed > 0 {
+		return append(names[:namedStoppedTopics], fmt.Sprintf("and %d more", unnamed))
+	}
+	return names
 }
 
 // describeKeeper says why a topic's records are still there.
