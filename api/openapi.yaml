@@ -6292,7 +6292,7 @@ components:
         retentionUsed: { type: number, description: The share of `retentionMs` or `retentionBytes` that the oldest unsettled record has used. A limit that waits for the queue does not count. }
         leased: { type: integer, format: int64 }
         delayed: { type: integer, format: int64, description: "Jobs in the state `waiting`, for their delay or a retry." }
-        retrying: { type: integer, format: int64, description: Unsettled records whose last delivery failed. }
+        retrying: { type: integer, format: int64, description: "Unsettled records whose last delivery failed, or that the broker failed to read." }
         oldestSeconds: { type: number, description: How long the oldest record of the backlog has been due. }
         acked: { type: integer, format: int64, description: "The total since the queue was created, like `dead` and `lost`." }
         dead: { type: integer, format: int64 }

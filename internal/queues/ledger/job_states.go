@@ -77,7 +77,8 @@ func (t *jobTable) jobOf(it item) Job {
 		it.State = ready
 	}
 	job := Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
-	job.returning = job.retrying || it.kind() == returning
+	onlyReadsFailed := it.Reason == reasonUnreadable
+	job.returning = it.kind() == returning || job.retrying && !onlyReadsFailed
 	job.Failure = it.Failure
 	if it.State == ready && t.isBehindEarlierJob(&it) {
 		job.State = topology.StateBlocked

@@ -205,6 +205,13 @@ func TestFailedReadsBackOff(t *testing.T) {
 	}
 }
 
+func TestPurgeCancelsAFreshJobThatFailedToBeRead(t *testing.T) {
+	w := withRecords(t, "", 0)
+	p := w.prepare(1, 1)
+	w.q().Lease(&Grant{Reset: p.Reset, Unreadable: p.Ready, ReadFailed: true})
+	w.check(w.purge(PurgeOptions{KeepRetrying: true}).Purged == 1, "the job was spared")
+}
+
 func TestQ4StuckRecordBlocksNoOther(t *testing.T) {
 	w := withRecords(t, `{"maxLeased":2}`, make([]uint64, 3000)...)
 	list := w.receive(0, 1)
