@@ -18,7 +18,7 @@ const (
 	memoLifetime   = 5 * time.Second
 	memoBytes      = 16 << 20
 	memoEntryBytes = 1 << 10
-	// failureLifetime is how long a failed refresh is reported if no request follows it.
+	// failureLifetime is how long a failed load is reported if no request follows it.
 	failureLifetime = time.Minute
 )
 
@@ -41,7 +41,7 @@ type memo struct {
 	mu       sync.Mutex
 	entries  map[any]*memoEntry
 	bytes    int
-	failure  error // of a refresh, unless the registry has responded since
+	failure  error // of a load, unless the registry has responded since
 	failedAt time.Time
 }
 
@@ -80,13 +80,19 @@ func (m *memo) get(ctx context.Context, key any, patience time.Duration, load me
 		return schemacache.Version{SchemaVersion: e.value, Stale: e.staleness()}, nil
 	}
 	v, err := load(ctx)
-	if err == nil {
+	switch {
+	case err == nil:
 		m.put(key, &memoEntry{value: v})
+	case errors.Is(err, topology.ErrUnavailable) && ctx.Err() == nil:
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.failure = err
+		m.failedAt = time.Now()
 	}
 	return schemacache.Version{SchemaVersion: v}, err
 }
 
-// recentFailure returns the error that makes the memo use old responses, or nil.
+// recentFailure returns the error of a registry that is unavailable, or nil.
 func (m *memo) recentFailure() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -39,7 +39,7 @@ func TestMemoOutlastsAnOutage(t *testing.T) {
 			stale    bool
 			reported bool
 		}{
-			{name: "unknown during an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout},
+			{name: "unknown during an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout, reported: true},
 			{name: "first", registry: 1, want: 1},
 			{name: "recent", after: memoLifetime - 1, registry: 2, want: 1},
 			{name: "refreshed", after: 1, registry: 2, want: 2},
@@ -48,7 +48,7 @@ func TestMemoOutlastsAnOutage(t *testing.T) {
 			{name: "the next refresh", after: timeout + memoLifetime, registry: hangs, want: 2, stale: true, reported: true},
 			{name: "long after the outage", after: time.Hour, registry: 3, want: 3},
 			{name: "deleted", after: memoLifetime, registry: deleted, wantErr: topology.ErrNotFound},
-			{name: "deleted before an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout},
+			{name: "deleted before an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout, reported: true},
 		} {
 			time.Sleep(step.after)
 			latest.Store(step.registry)

@@ -88,7 +88,7 @@ func (s *Service) Troubles() []topology.Trouble {
 		return nil
 	}
 	return []topology.Trouble{{
-		What: "it cannot refresh schemas: " + err.Error(),
+		What: "it cannot read schemas: " + err.Error(),
 		Do:   "Check the registry at schema-registry-url and its credentials. Until it works, the broker uses the schemas that it has read.",
 	}}
 }
