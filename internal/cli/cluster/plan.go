@@ -148,7 +148,7 @@ func describePlan(p *upkeep.Plan) string {
 	}
 	for _, t := range p.NarrowTopics {
 		if !t.PartitionsHelp {
-			fmt.Fprintf(out, "Topic %s gets %s a second. The busiest broker leads %d of its %d partitions, as it would in a cluster of %d. The ranges are uneven at this size, so only more brokers help.\n",
+			fmt.Fprintf(out, "Topic %s gets %s a second. The busiest broker leads %d of its %d partitions, as it would in a cluster of %d. The ranges are uneven at this size, so more partitions do not help until there are more brokers.\n",
 				t.Topic, units.Count(t.RecordsPerSecond, "record"), t.MostLed, t.Partitions, t.UsableBrokers)
 			continue
 		}
