@@ -334,15 +334,15 @@ export class Client {
   /**
    * Returns a running job's output, whose text starts with what its earlier attempts wrote. The text is stored in
    * topic, with the job's id as the key. Throws LeaseLost if the job has finished, as by a cancel, or work loses its
-   * lease. A job that runs again after its ack starts with an empty text.
+   * lease. A job that runs again after its commit starts with an empty text.
    */
   async openOutput(topic: string, job: LeasedJob): Promise<Output> {
     return openOutput(this, this.#cluster, topic, job);
   }
 
   /**
-   * Yields the whole text of a job's output whenever it has grown, or the job has ended. The last is the job's
-   * newest result, and the iteration ends two seconds later. A feed token for the job's id is enough for it.
+   * Yields the whole text of a job's output whenever it has grown, or the job has ended. The iteration ends
+   * once no record has followed a result for two seconds. A feed token for the job's id is enough for it.
    */
   watchOutput(topic: string, id: string, options: { signal?: AbortSignal } = {}): AsyncGenerator<OutputState> {
     return watchOutput(this.#cluster, topic, id, options);

@@ -329,7 +329,7 @@ class Client(BaseClient):
 
         The text is stored in topic, with the job's id as the key. A web page can watch it grow.
         It raises LeaseLost if the job has finished, as by a cancel, or work() loses its lease.
-        A job that runs again after its ack starts with an empty text.
+        A job that runs again after its commit starts with an empty text.
         """
         output = Output(self, topic, job)
         output._resume()
