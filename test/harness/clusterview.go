@@ -63,13 +63,7 @@ type ReplicaView struct {
 
 // Cluster asks the broker for its view.
 func (b *Broker) Cluster() (view ClusterView, err error) {
-	r, err := b.Do("GET", AdminPort, "/v1/cluster", nil)
-	if err == nil && r.Status != http.StatusOK {
-		err = fmt.Errorf("GET /v1/cluster at %s: %d %s", b.Host, r.Status, r.Body)
-	}
-	if err == nil {
-		err = json.Unmarshal([]byte(r.Body), &view)
-	}
+	err = b.getJSON("/v1/cluster", &view)
 	return view, err
 }
 
@@ -156,18 +150,14 @@ func (c *Cluster) WaitAlike(t testing.TB, topic string) {
 	c.eventually(t, 20*time.Second, "all replicas show the same high watermarks", func() string {
 		var want []LogInfo
 		for _, b := range live {
-			r, err := b.Do("GET", AdminPort, "/v1/topics/"+topic, nil)
-			if err != nil || r.Status != http.StatusOK {
-				return fmt.Sprintf("%s: %v %d %s", b.Host, err, r.Status, r.Body)
-			}
-			var have Topic
-			if err := json.Unmarshal([]byte(r.Body), &have); err != nil {
+			logs, err := c.ownLogs(b, topic)
+			if err != nil {
 				return err.Error()
 			}
 			if want == nil {
-				want = make([]LogInfo, len(have.Logs))
+				want = make([]LogInfo, len(logs))
 			}
-			for p, l := range have.Logs {
+			for p, l := range logs {
 				if !holds[p][c.Ordinal(b)] {
 					continue
 				}
@@ -188,6 +178,47 @@ func (c *Cluster) WaitAlike(t testing.TB, topic string) {
 		}
 		return ""
 	})
+}
+
+// ownLogs describes a topic's partitions with the offsets of a broker's own replicas. The topic's
+// description has those of the leaders, at any broker.
+func (c *Cluster) ownLogs(b *Broker, topic string) ([]LogInfo, error) {
+	var described Topic
+	if err := b.getJSON("/v1/topics/"+topic, &described); err != nil {
+		return nil, err
+	}
+	held := map[int]topology.Holding{}
+	for after, more := "", true; more; {
+		var page topology.Holdings
+		if err := b.getJSON(fmt.Sprintf("/v1/brokers/%d/logs?limit=10000%s", c.Ordinal(b), after), &page); err != nil {
+			return nil, err
+		}
+		for _, h := range page.Logs {
+			if h.Log.Topic.String() == described.ID {
+				held[int(h.Log.Partition)] = h
+			}
+			after = fmt.Sprintf("&after=%s/%d", h.Log.Topic, h.Log.Partition)
+		}
+		more = page.More
+	}
+	for p := range described.Logs {
+		l, h := &described.Logs[p], held[p]
+		l.Start = int64(max(h.Start, h.Decided.From))
+		l.End = int64(max(h.End, h.Decided.To))
+		l.HighWatermark = int64(max(h.HighWatermark, h.Decided.To))
+	}
+	return described.Logs, nil
+}
+
+func (b *Broker) getJSON(path string, into any) error {
+	r, err := b.Do("GET", AdminPort, path, nil)
+	if err != nil {
+		return err
+	}
+	if r.Status != http.StatusOK {
+		return fmt.Errorf("GET %s at %s: %d %s", path, b.Host, r.Status, r.Body)
+	}
+	return json.Unmarshal([]byte(r.Body), into)
 }
 
 // CheckAll reads a topic at every live broker: all must hold the same, at dense offsets, and what they hold must fit
