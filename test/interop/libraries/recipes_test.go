@@ -159,9 +159,11 @@ func (p *project) installPythonKafkaClient(t *testing.T) {
 func (p *project) installNodeKafkaClient(t *testing.T) {
 	examples := filepath.Join(harness.Root(), "examples")
 	// The package's binaries are not in the registry. Dynamic linking builds librdkafka without downloads.
+	// The published binaries have zstd, so the broker sends that to this client.
 	const build = `
 		export npm_config_build_from_source=true npm_config_nodedir="$(node -p 'path.resolve(process.execPath, "../..")')"
-		CKJS_LINKING=dynamic CFLAGS=-O0 CXXFLAGS=-O0 npm install --no-audit`
+		CKJS_LINKING=dynamic CFLAGS=-O0 CXXFLAGS=-O0 npm install --no-audit
+		node -p 'require("@confluentinc/kafka-javascript").features' | grep -q zstd || { echo install libzstd-dev; exit 1; }`
 	packages := harness.Install(t, build, examples+"/javascript/package.json")
 	check(t, os.Symlink(filepath.Join(packages, "node_modules", "@confluentinc"), filepath.Join(p.dir, "node_modules", "@confluentinc")))
 }
