@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"sync"
@@ -159,19 +158,26 @@ func (in *inbox) take(value string) int {
 	return in.values[value]
 }
 
-// serveWebhook makes the inbox the webhook "inbox", and returns the brokers' flag for it. Pushes use real
-// sockets. An idle one would stop virtual time, so the receiver closes each.
-func (in *inbox) serveWebhook(t *testing.T) (flag string) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Connection", "close")
+const webhookAddr = "127.0.3.1:80" // in the simulated network
+
+// serveWebhook makes the inbox the receiver of the webhook "inbox".
+func (y *calendar) serveWebhook() {
+	listener, err := y.Network.Listen(webhookAddr)
+	y.must(err)
+	server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		value, _ := io.ReadAll(r.Body) // a part matches no awaited value
-		_ = in.add(value)
-	}))
-	t.Cleanup(server.Close)
+		_ = y.inbox.add(value)
+	})}
+	go func() { _ = server.Serve(listener) }()
+	y.t.Cleanup(func() { server.Close() })
+}
+
+// defineWebhook returns the brokers' flag for the webhook "inbox".
+func defineWebhook(t *testing.T) (flag string) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"secret":   "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=",
-		"webhooks": fmt.Sprintf(`webhooks: [{name: inbox, url: %q, secret-file: secret, queues: ["*"], topics: ["*"]}]`, server.URL),
+		"webhooks": fmt.Sprintf(`webhooks: [{name: inbox, url: %q, secret-file: secret, queues: ["*"], topics: ["*"]}]`, "http://"+webhookAddr),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -55,9 +55,10 @@ func TestYearLevelsOff(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			y := &calendar{store: storetest.NewMemory(), inbox: &inbox{values: map[string]int{}}}
-			flags := withAccounts(t, y.inbox.serveWebhook(t))
+			flags := withAccounts(t, defineWebhook(t))
 			nodetest.Bubble(t, func(t *testing.T) {
 				y.cluster = runWithStore(t, size, y.store, flags...)
+				y.serveWebhook()
 				y.checkLevel(y.runQuarters())
 			})
 		})
