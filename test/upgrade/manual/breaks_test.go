@@ -13,6 +13,13 @@ import (
 // empties the list.
 var breaks []intendedBreak
 
+// errata correct the examples whose tests are flaky with the last release too. Making a release
+// empties this list as well.
+var errata = []edit{
+	// Four threads call this, and Python writes each argument separately.
+	{"clients/python/README.md", `print("billing", record.value["order"])`, `print(f"billing {record.value['order']}\n", end="")`},
+}
+
 type intendedBreak struct {
 	test string // the released test that fails, as its line "--- FAIL" names it
 	step string // words of the upgrade step in CHANGELOG.md

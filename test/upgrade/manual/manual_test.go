@@ -93,6 +93,9 @@ func newTree(t *testing.T, fixed []intendedBreak) string {
 		harness.CopyInto(t, filepath.Join(tree, dir), filepath.Join(released, dir, "README.md"))
 	}
 
+	for _, erratum := range errata {
+		erratum.apply(t, tree)
+	}
 	for _, b := range fixed {
 		if b.fix != (edit{}) {
 			b.fix.apply(t, tree)
