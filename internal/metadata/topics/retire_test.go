@@ -90,6 +90,7 @@ func TestT10MissedRetirementKeepsTheData(t *testing.T) {
 				if n := c.records(); n != 2 {
 					t.Fatalf("the log has %d records", n)
 				}
+				synctest.Wait() // a digest of this instant would tell the broker everything first
 				c.set(func() { c.down[2] = false })
 				catchUp(c)
 				if got, err := c.brokers[2].cat.Current(bg(t), "t"); got.ID != next.ID {
