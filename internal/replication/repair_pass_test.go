@@ -173,6 +173,22 @@ func TestP6CopyLeavesSpaceForProducers(t *testing.T) {
 	}
 }
 
+func TestP6PausedCopyLeavesNoDiskShort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRefill(t, 4)
+		r.fs.SetForeign(availableSpace(r.store.DiskUsage()) - mib) // so that all of the copy remains
+		r.begin(0)
+		time.Sleep(10 * time.Second)
+
+		disk := data.DiskUsage{Total: 20 * mib, Free: 4 * mib}
+		left := disk.Free - r.repair.usableSpace(disk)
+		shortBelow := disk.Total / 100 * topology.ShortSpacePercent
+		if left <= shortBelow || left == disk.Free {
+			t.Errorf("the copy leaves %d of %d bytes, and the disk is short below %d", left, disk.Free, shortBelow)
+		}
+	})
+}
+
 func TestP6SourceIsDownOrReportsNoSizes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRefill(t, 3)

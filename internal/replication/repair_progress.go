@@ -24,10 +24,12 @@ func availableSpace(disk data.DiskUsage) int64 {
 }
 
 // usableSpace returns how many more bytes of user logs repair may store. A copy that fits may use all
-// available space. Any other stops at twice the headroom, because it will wait there for an operator.
+// available space. Any other will wait for an operator, so it leaves producers twice the headroom
+// before the disk is short.
 func (r *repairer) usableSpace(disk data.DiskUsage) int64 {
 	usable := availableSpace(disk)
 	if topology.RepairShortfall(disk.Total, usable, r.lastScan().weight) > 0 {
+		usable -= topology.SpaceThreshold(topology.ShortSpacePercent, disk.Total, disk.Total-disk.Free)
 		usable -= 2 * topology.RepairHeadroom(disk.Total, disk.Total)
 	}
 	if usable < minUsableSpace {

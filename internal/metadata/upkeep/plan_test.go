@@ -109,6 +109,24 @@ func TestExpiredRecordsMakeNoCopyTooLarge(t *testing.T) {
 	}
 }
 
+func TestPlanWarnsOfACopyThatLeavesADiskShort(t *testing.T) {
+	const diskBytes = 10_000_000
+	const shortBelow = diskBytes / 100 * topology.ShortSpacePercent
+	for available, wantWarning := range map[int64]bool{diskBytes: false, shortBelow: true, shortBelow - 1: false} {
+		v := viewOf(t, upkeeptest.NewCluster(4))
+		for o, s := range v.Surveys {
+			s.Usage = &topology.BrokerUsage{DiskBytes: diskBytes}
+			s.Repair = &topology.RepairStatus{AvailableBytes: available}
+			v.Surveys[o] = s
+		}
+		p, err := PlanScale(v, 3)
+		warns := len(p.Risks) > 0 && strings.Contains(p.Risks[0].What, "leaves its disk space short")
+		if err != nil || warns != wantWarning {
+			t.Errorf("with %d bytes available: got the risks %v, %v", available, p.Risks, err)
+		}
+	}
+}
+
 func TestPlansRefuse(t *testing.T) {
 	v := viewOf(t, upkeeptest.NewCluster(3))
 	for _, n := range []int{-1, 0, token.MaxSize + 1} {

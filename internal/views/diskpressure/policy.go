@@ -24,16 +24,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// A disk is filling, short or critical below these percentages of available space. With the default
-// reserve of 2%, it is short when a tenth of it is free.
+// A disk is filling, short or critical below these percentages of available space.
 const (
 	fillingPercent  = 15
-	shortPercent    = 8
+	shortPercent    = topology.ShortSpacePercent
 	criticalPercent = 4
 )
-
-// ampleBytes is enough on a disk that mostly holds other programs' files, however large that is.
-const ampleBytes = 5 << 30
 
 // disk is the space of one broker, in bytes.
 type disk struct {
@@ -44,8 +40,7 @@ type disk struct {
 }
 
 func (d disk) isBelow(percent int64) bool {
-	isAmple := d.available >= max(ampleBytes, d.stored)
-	return !isAmple && d.available < d.total/100*percent
+	return d.available < topology.SpaceThreshold(percent, d.total, d.stored)
 }
 
 func (d disk) isFilling() bool { return d.isBelow(fillingPercent) }

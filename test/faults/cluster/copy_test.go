@@ -93,11 +93,20 @@ func TestCatchUpObeysTheRate(t *testing.T) {
 func TestDrainThatDoesNotFit(t *testing.T) {
 	t.Parallel()
 	c := startOnSmallVolumes(t, 4, "32MiB")
-	for availableMiB(t, c) > 20 {
+	for availableMiB(t, c) > 30 { // a disk is short below 13 MiB
 		writeEvenly(t, c, partitions/2)
 	}
 	awaitOutput(t, c, "plan scale 3", "the change does not fit")
+	// Ranges move one after another, and the first alone would fit. On disks this small, it could be copied
+	// before the others are measured.
+	awaitOutput(t, c, "repair --rate 1KiB", "until restart")
 	c.List(t, 3)
+	for i := range 3 {
+		harness.Eventually(t, time.Minute, "the whole copy is measured", func() bool {
+			return c.Broker(i).Metric(t, "skein_repair_missing_bytes") > 28<<20
+		})
+	}
+	awaitOutput(t, c, "repair --rate 32MiB", "until restart")
 	awaitOutput(t, c, "status", "and waits for free disk space")
 	harness.Eventually(t, time.Minute, "every copy has ended or paused", func() bool {
 		for _, b := range c.Live() {
@@ -110,6 +119,10 @@ func TestDrainThatDoesNotFit(t *testing.T) {
 	allPartitionsAcceptWrites(t, c, 0)
 	writeEvenly(t, c, 3)
 	c.List(t, 4)
+	harness.Eventually(t, time.Minute, "the returned broker has the higher rate too", func() bool {
+		command(t, c.Broker(0), "cluster", "repair", "--rate", "32MiB")
+		return c.Broker(3).Metric(t, "skein_repair_rate_limit_bytes") == 32<<20
+	})
 	c.WaitWhole(t, 2*time.Minute)
 	commandOutput(t, c.Broker(0), "cluster", "verify")
 }
