@@ -77,8 +77,7 @@ func (t *jobTable) jobOf(it item) Job {
 		it.State = ready
 	}
 	job := Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
-	onlyReadsFailed := it.Reason == reasonUnreadable
-	job.returning = it.kind() == returning || job.retrying && !onlyReadsFailed
+	job.returning = it.wasDelivered() || it.kind() == returning
 	job.Failure = it.Failure
 	if it.State == ready && t.isBehindEarlierJob(&it) {
 		job.State = topology.StateBlocked

@@ -206,10 +206,16 @@ func TestFailedReadsBackOff(t *testing.T) {
 }
 
 func TestPurgeCancelsAFreshJobThatFailedToBeRead(t *testing.T) {
-	w := withRecords(t, "", 0)
-	p := w.prepare(1, 1)
-	w.q().Lease(&Grant{Reset: p.Reset, Unreadable: p.Ready, ReadFailed: true})
-	w.check(w.purge(PurgeOptions{KeepRetrying: true}).Purged == 1, "the job was spared")
+	for _, isRetried := range []bool{false, true} {
+		w := withRecords(t, "", 0)
+		p := w.prepare(1, 1)
+		w.q().Lease(&Grant{Reset: p.Reset, Unreadable: p.Ready, ReadFailed: true})
+		if isRetried {
+			w.must(w.q().Retry(w.records[0], 0))
+		}
+		isSpared := w.purge(PurgeOptions{KeepRetrying: true}).Purged == 0
+		w.check(isSpared == isRetried, "only an operator's retry spares the job")
+	}
 }
 
 func TestQ4StuckRecordBlocksNoOther(t *testing.T) {

@@ -245,7 +245,7 @@ func (q *Queue) hold(e *entry, id string) {
 func (q *Queue) move(e *entry, delay time.Duration) {
 	f := e.fields
 	f.Since = q.dueAfter(delay)
-	if !f.isRetrying() {
+	if !f.wasDelivered() {
 		f.Nacked = true
 	}
 	q.readyAfter(e, f, delay)

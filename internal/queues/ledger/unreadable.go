@@ -38,6 +38,12 @@ func (q *Queue) postponeUnreadable(e *entry, hasFailed bool) {
 	q.readyAfter(e, f, min(unreadableDelay<<e.readFailures, maxUnreadableDelay))
 }
 
+// wasDelivered is isRetrying, except for a job that has failed only to be read.
+func (f *fields) wasDelivered() bool {
+	onlyReadsFailed := f.Deliveries == 0 && f.Reason == reasonUnreadable
+	return f.isRetrying() && !onlyReadsFailed
+}
+
 // forgetUnreadable restores the reason that a job had before its record failed to be read.
 func (f *fields) forgetUnreadable() {
 	if rest, ok := strings.CutPrefix(f.Reason, reasonUnreadable); ok {
