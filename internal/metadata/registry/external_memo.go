@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
 )
 
@@ -83,13 +86,26 @@ func (m *memo) get(ctx context.Context, key any, patience time.Duration, load me
 	switch {
 	case err == nil:
 		m.put(key, &memoEntry{value: v})
-	case errors.Is(err, topology.ErrUnavailable) && ctx.Err() == nil:
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.failure = err
-		m.failedAt = time.Now()
+	case ctx.Err() != nil, rejectsRequest(err): // says nothing about the registry
+	case errors.Is(err, topology.ErrUnavailable):
+		m.setFailure(err)
+	default:
+		m.setFailure(nil)
 	}
 	return schemacache.Version{SchemaVersion: v}, err
+}
+
+// rejectsRequest reports whether err may concern only the subject or id that a client has named.
+func rejectsRequest(err error) bool {
+	response, _ := errors.AsType[remote.StatusError](err)
+	return slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity}, response.Status)
+}
+
+func (m *memo) setFailure(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failure = err
+	m.failedAt = time.Now()
 }
 
 // recentFailure returns the error of a registry that is unavailable, or nil.

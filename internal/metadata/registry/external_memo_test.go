@@ -3,6 +3,7 @@ package registry
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,11 +12,12 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 )
 
 func TestMemoOutlastsAnOutage(t *testing.T) {
 	const patience, timeout = time.Second, 8 * time.Second
-	const hangs, deleted = -1, 0
+	const forbids, hangs, deleted = -2, -1, 0
 	synctest.Test(t, func(t *testing.T) {
 		var m memo
 		var latest atomic.Int32
@@ -24,6 +26,8 @@ func TestMemoOutlastsAnOutage(t *testing.T) {
 			case hangs:
 				time.Sleep(timeout)
 				return core.SchemaVersion{}, topology.ErrUnavailable
+			case forbids:
+				return core.SchemaVersion{}, errors.Join(topology.ErrUnavailable, remote.StatusError{Status: http.StatusForbidden})
 			case deleted:
 				return v, topology.ErrNotFound
 			}
@@ -40,6 +44,8 @@ func TestMemoOutlastsAnOutage(t *testing.T) {
 			reported bool
 		}{
 			{name: "unknown during an outage", registry: hangs, wantErr: topology.ErrUnavailable, wantWait: timeout, reported: true},
+			{name: "unknown after the outage", registry: deleted, wantErr: topology.ErrNotFound},
+			{name: "forbidden", registry: forbids, wantErr: topology.ErrUnavailable},
 			{name: "first", registry: 1, want: 1},
 			{name: "recent", after: memoLifetime - 1, registry: 2, want: 1},
 			{name: "refreshed", after: 1, registry: 2, want: 2},
