@@ -12,3 +12,9 @@ const ampleBytes = 5 << 30
 func SpaceThreshold(percent, diskBytes, storedBytes int64) int64 {
 	return min(diskBytes/100*percent, max(ampleBytes, storedBytes))
 }
+
+// SpaceToFree returns how many more bytes must be available for a copy to fit, and to leave the disk not short.
+func SpaceToFree(diskBytes, storedBytes, availableBytes, copyBytes int64) int64 {
+	shortBelow := SpaceThreshold(ShortSpacePercent, diskBytes, storedBytes+copyBytes)
+	return max(RepairShortfall(diskBytes, availableBytes, copyBytes), copyBytes+shortBelow-availableBytes)
+}

@@ -51,7 +51,7 @@ func (a *Admin) Status() topology.BrokerStatus {
 	}
 	s.Repair = new(a.cfg.Repair.RepairStatus())
 	if s.Repair.Waits == topology.RepairWaitsForSpace && !disk.Full {
-		s.Troubles = append(s.Troubles, spaceTrouble(s.Repair, disk.Total))
+		s.Troubles = append(s.Troubles, spaceTrouble(s.Repair, disk))
 	}
 	s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
 	if a.cfg.Stalling != nil {

@@ -27,19 +27,19 @@ func (p *Plan) checkSpace(v *View, expired map[topology.Ordinal]int64) {
 		}
 		needed := c.Bytes - expired[c.Broker]
 		c.Shortfall = topology.RepairShortfall(s.Usage.DiskBytes, available, needed)
-		shortBelow := topology.SpaceThreshold(topology.ShortSpacePercent, s.Usage.DiskBytes, s.Usage.StoredBytes+needed)
-		left := available - needed
+		toFree := topology.SpaceToFree(s.Usage.DiskBytes, s.Usage.StoredBytes, available, needed)
+		isShortAlready := available < topology.SpaceThreshold(topology.ShortSpacePercent, s.Usage.DiskBytes, s.Usage.StoredBytes)
 		where := fmt.Sprintf("broker %d", c.Broker)
 		switch {
 		case c.Shortfall > 0:
 			p.Risks = append(p.Risks, Risk{Where: where, What: fmt.Sprintf(
 				"the change does not fit: the broker must copy %s and leave space for producers, but has %s available; "+
-					"free at least %s first, or the copy cannot finish",
-				units.RoundSize(needed), units.RoundSize(available), units.RoundSize(c.Shortfall))})
-		case available >= shortBelow && left < shortBelow:
+					"free %s first, or the copy may not finish",
+				units.RoundSize(needed), units.RoundSize(available), units.RoundSize(toFree))})
+		case toFree > 0 && !isShortAlready:
 			p.Risks = append(p.Risks, Risk{Where: where, What: fmt.Sprintf(
-				"the copy leaves its disk space short, so the largest topics can get 507; free at least %s first",
-				units.RoundSize(shortBelow-left))})
+				"the copy leaves its disk space short, so the largest topics can get 507; free %s first",
+				units.RoundSize(toFree))})
 		}
 	}
 }
