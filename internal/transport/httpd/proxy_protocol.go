@@ -23,6 +23,10 @@ const (
 	proxyHeaderTimeout = 10 * time.Second
 	maxProxyV1Bytes    = 107
 	proxyV2FixedBytes  = 16 // the last two are the length of the rest
+
+	// spareHeaderReads is how many headers are read at once above the limit of connections. Only the
+	// address in its header lets a client displace a leaked connection.
+	spareHeaderReads = 16
 )
 
 var errNoProxyHeader = errors.New("no PROXY header; enable it on the load balancer, or narrow proxy-protocol-from")
@@ -35,6 +39,7 @@ type Proxies struct {
 	networks []netip.Prefix
 	pending  *PendingConns
 	limit    *ConnLimit
+	spare    *ConnLimit // used while limit is reached
 	log      zerolog.Logger
 	rejected prometheus.Counter
 }
@@ -46,7 +51,14 @@ func NewProxies(networks []netip.Prefix, pending *PendingConns, limit *ConnLimit
 	if len(networks) == 0 {
 		return nil
 	}
-	return &Proxies{networks, pending, limit, log.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute}), rejected}
+	return &Proxies{
+		networks: networks,
+		pending:  pending,
+		limit:    limit,
+		spare:    NewConnLimit(spareHeaderReads),
+		log:      log.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute}),
+		rejected: rejected,
+	}
 }
 
 func (p *Proxies) includes(remote net.Addr) bool {
@@ -72,10 +84,14 @@ func (p *Proxies) unwrap(ctx context.Context, socket *net.TCPConn) net.Conn {
 }
 
 func (p *Proxies) awaitHeader(ctx context.Context, socket *net.TCPConn) (*proxyproto.Header, error) {
-	if !p.limit.Take() {
+	switch {
+	case p.limit.Take():
+		defer p.limit.Leave()
+	case p.spare.Take():
+		defer p.spare.Leave()
+	default:
 		return nil, errors.New("this broker has reached its limit of open files")
 	}
-	defer p.limit.Leave()
 	defer p.pending.Add(socket).Remove()
 	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
 	_ = socket.SetReadDeadline(time.Now().Add(proxyHeaderTimeout))

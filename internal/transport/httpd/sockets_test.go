@@ -1,6 +1,7 @@
 package httpd_test
 
 import (
+	"bufio"
 	"io"
 	"net"
 	"net/http"
@@ -82,6 +83,29 @@ func TestProxyMustSendAValidHeader(t *testing.T) {
 	}
 	if got := exchange(t, addr, proxyV1+proxyV1+plainRequest); strings.Contains(got, "200 OK") {
 		t.Errorf("a client's own header: %q", got)
+	}
+}
+
+func TestLeakBehindAProxyLocksNoOtherClientOut(t *testing.T) {
+	const openFiles = 8
+	limit := httpd.NewConnLimit(openFiles)
+	addr := start(t, httpd.Config{
+		Handler:   text("served"),
+		ConnLimit: limit,
+		Pools:     httpd.Pools{ByAddress: true},
+		Sockets:   httpd.Sockets{Proxies: httpd.NewProxies([]netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}, nil, limit, zerolog.Nop(), nil)},
+	}).Addr()
+	for range openFiles {
+		leaked := raw(t, addr, proxyV1+"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+		if resp, err := http.ReadResponse(bufio.NewReader(leaked), nil); err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("below the limit: %v, %v", resp, err)
+		}
+	}
+	if got := exchange(t, addr, proxyV1+plainRequest); !strings.Contains(got, "503 Service Unavailable") {
+		t.Errorf("the client that leaks: %q", got)
+	}
+	if got := exchange(t, addr, "PROXY TCP4 192.0.2.8 192.0.2.1 5000 9250\r\n"+plainRequest); !strings.Contains(got, "served") {
+		t.Errorf("another client: %q", got)
 	}
 }
 
