@@ -24,7 +24,9 @@ type ledLog struct {
 	retryAt  time.Time // no transfer before, after a failure
 	failures int       // consecutive
 	failedAt time.Time // when the first of them began
-	failure  error     // the latest of them, unless they only lacked progress
+	lasting  error     // the latest of them, once they have gone on for warnInterval
+	// failedToDelete means that the latest was a deletion, which is retried only at cleanAt.
+	failedToDelete bool
 	// failedUploads counts the consecutive requests that have failed to store an object.
 	failedUploads int
 

@@ -99,6 +99,8 @@ func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) 
 		t.operation, t.run, t.since = "upload", a.uploadBase, now
 	case now.After(l.cleanAt):
 		t.operation, t.run, t.since = "delete", a.clean, now
+	case !l.failedToDelete: // what failed is no longer needed, so no success will end its failures
+		l.forgetFailures()
 	}
 	return t, t.run != nil
 }
@@ -121,7 +123,7 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 			if t, ok := a.nextTransfer(l, now); ok {
 				due = append(due, t)
 			}
-			if err := l.lastingFailure(now); err != nil {
+			if err := l.lastingFailure(); err != nil {
 				trouble = &err
 			}
 		}
@@ -148,13 +150,16 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 }
 
 // lastingFailure returns why the transfers of l have failed for at least warnInterval, or nil.
-func (l *ledLog) lastingFailure(now time.Time) error {
+func (l *ledLog) lastingFailure() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failure == nil || now.Sub(l.failedAt) < warnInterval {
-		return nil
-	}
-	return l.failure
+	return l.lasting
+}
+
+// forgetFailures needs l.mu.
+func (l *ledLog) forgetFailures() {
+	l.failures, l.failedUploads = 0, 0
+	l.lasting = nil
 }
 
 // errNoProgress means that a transfer has nothing to do yet, as behind an open transaction.
@@ -175,17 +180,17 @@ func (a *Archiver) execute(ctx context.Context, t transfer) {
 	switch {
 	case err == nil && t.operation == "list" && l.failedUploads > 0: // they would never count as lasting
 	case err == nil:
-		l.failures, l.failedUploads = 0, 0
-		l.failure = nil
+		l.forgetFailures()
 	case err == errNoProgress && !t.rationed:
 		l.retryAt, err, more = time.Now().Add(stepInterval), nil, false
 	default:
 		if l.failures == 0 {
 			l.failedAt = began
 		}
-		if err != errNoProgress {
-			l.failure = err
+		if err != errNoProgress && time.Since(l.failedAt) >= warnInterval {
+			l.lasting = err
 		}
+		l.failedToDelete = t.operation == "delete"
 		l.retryAt, l.failures = time.Now().Add(min(stepInterval<<min(l.failures, 5), maxRetryDelay)), l.failures+1
 	}
 	failedAt := l.failedAt
