@@ -113,6 +113,7 @@ func clockIsBehind() nuisance {
 		start: func(s *scene) {
 			broker = s.rng.IntN(s.Size())
 			s.Machine(broker).SetClock(-8 * time.Hour)
+			time.Sleep(comparison) // the start of another nuisance may write over Kafka
 		},
 		named:    shows("GET /v1/cluster", "behind the other brokers"),
 		cure:     func(s *scene) { s.Machine(broker).SetClock(0) },
