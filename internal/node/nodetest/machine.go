@@ -38,6 +38,12 @@ func (m *Machine) now() time.Time { return time.Now().Add(time.Duration(m.skew.L
 // follow the lengths of its log files, but no system call fails.
 func (m *Machine) SetFreeSpace(bytes int64) { m.capacity.Store(m.usedBytes(0) + bytes) }
 
+// Space returns the free bytes and the size of a disk that SetFreeSpace has sized.
+func (m *Machine) Space() (free, total int64) {
+	capacity := m.capacity.Load()
+	return capacity - m.usedBytes(0), capacity + m.other.Load()
+}
+
 // SetOtherFiles sets how much of a disk that SetFreeSpace has sized belongs to other programs. It
 // changes the disk's size, and not its free space.
 func (m *Machine) SetOtherFiles(bytes int64) { m.other.Store(bytes) }

@@ -144,6 +144,7 @@ func (m *spaceModel) run() {
 				t.hadStuckLetters = true
 			}
 		}
+		m.watchDisks()
 		if step%5 == 0 {
 			m.checkEarlyLoss()
 		}
@@ -252,11 +253,16 @@ func (m *spaceModel) checkJobs(t *modelTopic) {
 	})
 }
 
+// watchDisks follows the writes of each step, because a broker frees space before the next one.
+func (m *spaceModel) watchDisks() {
+	for i := 0; i < m.Size() && !m.wasTight; i++ {
+		free, total := m.Machine(i).Space()
+		m.wasTight = free < total*3/5
+	}
+}
+
 // checkEarlyLoss fails if the default age has deleted an unread record while every disk had room.
 func (m *spaceModel) checkEarlyLoss() {
-	for _, b := range nodetest.Decode[core.ClusterInfo](m.t, m.ok("GET /v1/cluster", "")).Brokers {
-		m.wasTight = m.wasTight || b.Usage.FreeBytes < b.Usage.DiskBytes*3/5
-	}
 	for _, t := range m.topics {
 		if t.habit != absentGroup || t.hasOwnLimit || m.wasTight {
 			continue
