@@ -30,7 +30,8 @@ type logOffset struct {
 
 type measuredBacklog struct {
 	committed.Backlog
-	bounds topology.OffsetSpan // of the log
+	bounds topology.OffsetSpan // of the log, as readers see it
+	stored topology.Offset     // its high watermark here, which also moves behind an open transaction
 	until  time.Time
 }
 
@@ -38,14 +39,15 @@ type measuredBacklog struct {
 // estimates the age.
 func (c *Backlogs) of(ctx context.Context, logs Logs, t *topology.Topic, p topology.Partition, offset topology.Offset, bounds topology.OffsetSpan) committed.Backlog {
 	key := logOffset{t.Log(p), offset}
+	stored := logs.Info(key.log).HighWatermark
 	c.mu.Lock()
 	b := c.known[key]
 	c.mu.Unlock()
-	if b.bounds == bounds && time.Now().Before(b.until) {
+	if b.bounds == bounds && b.stored == stored && time.Now().Before(b.until) {
 		return b.Backlog
 	}
 
-	b = measuredBacklog{Backlog: logs.EstimateBacklog(ctx, key.log, offset), bounds: bounds, until: time.Now().Add(backlogLife)}
+	b = measuredBacklog{Backlog: logs.EstimateBacklog(ctx, key.log, offset), bounds: bounds, stored: stored, until: time.Now().Add(backlogLife)}
 	if t.Config.Compacts() || b.Since == 0 || ctx.Err() != nil {
 		b.until = time.Now().Add(briefBacklogLife)
 	}

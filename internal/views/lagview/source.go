@@ -38,6 +38,7 @@ type Source struct {
 
 // Logs is implemented by logview.Led.
 type Logs interface {
+	Info(topology.LogID) data.LogInfo
 	EstimateBacklog(ctx context.Context, log topology.LogID, from topology.Offset) committed.Backlog
 }
 
