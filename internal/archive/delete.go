@@ -15,8 +15,22 @@ import (
 // deleteBatch is how many objects of a log one transfer deletes, so that its uploads continue.
 const deleteBatch = 64
 
-// clean deletes objects that neither the log nor a retained backup needs (A7).
+// clean is deleteGarbage, and keeps track of its failures.
 func (a *Archiver) clean(ctx context.Context, l *ledLog) error {
+	began := time.Now()
+	err := a.deleteGarbage(ctx, l)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil {
+		l.deletions = outage{}
+	} else {
+		l.deletions.add(began, err)
+	}
+	return err
+}
+
+// deleteGarbage deletes objects that neither the log nor a retained backup needs (A7).
+func (a *Archiver) deleteGarbage(ctx context.Context, l *ledLog) error {
 	start, _ := a.bounds(l.id)
 	l.mu.Lock()
 	listing, needs := l.listing, State{Start: start, Base: l.base}

@@ -23,10 +23,9 @@ type ledLog struct {
 	busy     bool      // a transfer is running
 	retryAt  time.Time // no transfer before, after a failure
 	failures int       // consecutive
-	failedAt time.Time // when the first of them began
-	lasting  error     // the latest of them, once they have gone on for warnInterval
-	// failedToDelete means that the latest was a deletion, which is retried only at cleanAt.
-	failedToDelete bool
+	outage   outage    // of those
+	// deletions has its own outage, because the rare attempts have successful uploads between them.
+	deletions outage
 	// failedUploads counts the consecutive requests that have failed to store an object.
 	failedUploads int
 

@@ -99,7 +99,7 @@ func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) 
 		t.operation, t.run, t.since = "upload", a.uploadBase, now
 	case now.After(l.cleanAt):
 		t.operation, t.run, t.since = "delete", a.clean, now
-	case !l.failedToDelete: // what failed is no longer needed, so no success will end its failures
+	default: // what failed is no longer needed, so no success will end its failures
 		l.forgetFailures()
 	}
 	return t, t.run != nil
@@ -149,19 +149,6 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 	}
 }
 
-// lastingFailure returns why the transfers of l have failed for at least warnInterval, or nil.
-func (l *ledLog) lastingFailure() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.lasting
-}
-
-// forgetFailures needs l.mu.
-func (l *ledLog) forgetFailures() {
-	l.failures, l.failedUploads = 0, 0
-	l.lasting = nil
-}
-
 // errNoProgress means that a transfer has nothing to do yet, as behind an open transaction.
 var errNoProgress = errors.New("nothing to transfer yet")
 
@@ -184,16 +171,13 @@ func (a *Archiver) execute(ctx context.Context, t transfer) {
 	case err == errNoProgress && !t.rationed:
 		l.retryAt, err, more = time.Now().Add(stepInterval), nil, false
 	default:
-		if l.failures == 0 {
-			l.failedAt = began
-		}
-		if err != errNoProgress && time.Since(l.failedAt) >= warnInterval {
-			l.lasting = err
-		}
-		l.failedToDelete = t.operation == "delete"
+		l.outage.add(began, err)
 		l.retryAt, l.failures = time.Now().Add(min(stepInterval<<min(l.failures, 5), maxRetryDelay)), l.failures+1
 	}
-	failedAt := l.failedAt
+	failedAt := l.outage.since
+	if l.deletions.lasting != nil {
+		failedAt = l.deletions.since
+	}
 	l.mu.Unlock()
 	if err == nil && more {
 		a.wakeTransfers()

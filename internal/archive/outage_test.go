@@ -38,7 +38,7 @@ func TestTroubleEndsWithoutAnotherUpload(t *testing.T) {
 	})
 }
 
-func TestOneFailedDeletionIsNoTrouble(t *testing.T) {
+func TestDeletionsAreATroubleFromTheirSecondFailure(t *testing.T) {
 	inWorld(t, func(w *world) {
 		l := w.elect(cleanRarely)
 		w.produce(5, 1000)
@@ -52,8 +52,11 @@ func TestOneFailedDeletionIsNoTrouble(t *testing.T) {
 			t.Fatalf("%d deletions", n)
 		}
 		l.wantTrouble(false, "after one failure")
-		w.pass(5 * time.Minute)
-		l.wantTrouble(true, "between repeated failures")
+		for range 5 {
+			w.produce(5, 1000)
+			w.pass(time.Minute)
+		}
+		l.wantTrouble(true, "after two failures, with uploads between them")
 		w.store.SetFaults(nil)
 		w.pass(5 * time.Minute)
 		l.wantTrouble(false, "after a deletion")
