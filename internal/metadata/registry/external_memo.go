@@ -46,6 +46,9 @@ type memo struct {
 	bytes    int
 	failure  error // of a load, unless the registry has responded since
 	failedAt time.Time
+	// hasWorked means that the registry has returned a schema or its own error. Until then, a rejection
+	// is more likely to come from a wrong address or wrong credentials than from a client's request.
+	hasWorked bool
 }
 
 // memoEntry is guarded by memo.mu. Only the fields of its refresh change.
@@ -86,7 +89,7 @@ func (m *memo) get(ctx context.Context, key any, patience time.Duration, load me
 	switch {
 	case err == nil:
 		m.put(key, &memoEntry{value: v})
-	case ctx.Err() != nil, rejectsRequest(err): // says nothing about the registry
+	case ctx.Err() != nil, m.rejectsRequest(err): // says nothing about the registry
 	case errors.Is(err, topology.ErrUnavailable):
 		m.setFailure(err)
 	default:
@@ -96,16 +99,24 @@ func (m *memo) get(ctx context.Context, key any, patience time.Duration, load me
 }
 
 // rejectsRequest reports whether err may concern only the subject or id that a client has named.
-func rejectsRequest(err error) bool {
+func (m *memo) rejectsRequest(err error) bool {
 	response, _ := errors.AsType[remote.StatusError](err)
-	return slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity}, response.Status)
+	isRejection := slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity}, response.Status)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return isRejection && m.hasWorked
 }
 
 func (m *memo) setFailure(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.setFailureLocked(err)
+}
+
+func (m *memo) setFailureLocked(err error) {
 	m.failure = err
 	m.failedAt = time.Now()
+	m.hasWorked = m.hasWorked || err == nil
 }
 
 // recentFailure returns the error of a registry that is unavailable, or nil.
@@ -168,8 +179,7 @@ func (m *memo) put(key any, e *memoEntry) {
 	}
 	e.expires = time.Now().Add(memoLifetime)
 	m.entries[key] = e
-	m.failure = e.failure
-	m.failedAt = time.Now()
+	m.setFailureLocked(e.failure)
 }
 
 // drop needs m.mu.

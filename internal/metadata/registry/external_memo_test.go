@@ -82,3 +82,13 @@ func TestMemoIsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestMemoReportsARegistryThatRejectsEverything(t *testing.T) {
+	var m memo
+	_, _ = m.get(t.Context(), "subject", time.Second, func(context.Context) (core.SchemaVersion, error) {
+		return core.SchemaVersion{}, errors.Join(topology.ErrUnavailable, remote.StatusError{Status: http.StatusBadRequest})
+	})
+	if m.recentFailure() == nil {
+		t.Error("no failure is reported")
+	}
+}
