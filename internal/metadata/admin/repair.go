@@ -44,7 +44,9 @@ func (a *Admin) handleRepairRate(_ context.Context, bytesPerSecond int64) (call.
 // spaceTrouble describes a repair that waits for disk space.
 func spaceTrouble(repair *topology.RepairStatus, disk core.StorageInfo) topology.Trouble {
 	what := "repair is paused to leave disk space for producers"
-	if short := topology.SpaceToFree(disk.Total, disk.Bytes, repair.AvailableBytes, repair.MissingBytes); short > 0 {
+	isMeasured := repair.MissingBytes > 0
+	short := topology.SpaceToFree(disk.Total, disk.Bytes, repair.AvailableBytes, repair.MissingBytes)
+	if isMeasured && short > 0 {
 		what += fmt.Sprintf(": it needs %s more to copy the remaining %s", units.RoundSize(short), units.RoundSize(repair.MissingBytes))
 	}
 	return topology.Trouble{
