@@ -191,6 +191,7 @@ func (l *link) closeMirrors(all bool) {
 
 // openMirrors opens the partitions that this broker has come to lead.
 func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
+	hasOpened := false
 	for _, t := range topics {
 		if !(cutover.Leader{View: t.Import, Confirmed: true}).MayImport() {
 			continue
@@ -223,7 +224,10 @@ func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
 		}
 		l.mu.Unlock()
 		l.relocate.notify()
-		l.recopy.notify()
+		hasOpened = true
+	}
+	if hasOpened {
+		l.recopy.notify() // only once, because each pass visits all mirrors
 	}
 }
 
